@@ -50,7 +50,7 @@ class Layout:
         kinds = [self.kinds] * len(self.roles) if isinstance(self.kinds, str) else self.kinds
         cluster = Cluster(str(home), self.roles, kinds, PROPERTIES | self.properties)
         for node in cluster.brokers:
-            node.extra["broker.rack"] = RACKS[node.id]
+            node.extra["broker.rack"] = RACKS.get(node.id, "west")
         for node in cluster.nodes:
             self.configure(node)
         return cluster

@@ -191,7 +191,7 @@ def test_the_witness_becomes_the_third_broker_with_the_command_of_its_refusal(cl
 
 @runs_on(DYNAMIC)
 @pytest.mark.usefixtures("ends_cluster")
-def test_a_witness_with_a_new_id_joins_only_after_the_dead_witness_is_unregistered(cluster):
+def test_a_witness_with_a_new_id_takes_the_place_of_the_dead_witness(cluster):
     node = cluster.witness
     with producing(Topic(cluster, "renamed", [1, 2])):
         directory = directory_id(node)
@@ -200,9 +200,6 @@ def test_a_witness_with_a_new_id_joins_only_after_the_dead_witness_is_unregister
         node.replace_disk()
         node.id = 4
         join_automatically(node)
-        error = failed_start(node)
-        assert "Node 3 is already the witness" in error
-        assert "--replace" in error
 
         run(
             cluster,

@@ -422,14 +422,14 @@ def test_a_broker_cannot_start_as_a_witness_nor_the_witness_as_a_broker(cluster)
 
 
 @runs_on(SETUPS)
-def test_a_second_witness_exits_with_the_reason(cluster):
+def test_a_second_witness_of_a_static_quorum_exits_with_the_reason(cluster):
     node = Node(cluster, 4, WITNESS, "yeoul")
     node.extra = {
         "controller.quorum.voters": "",
         "controller.quorum.bootstrap.servers": ",".join(map(controller_address, cluster.nodes)),
     }
     node.format_flags = ["--no-initial-controllers"]
-    check_rejected(node, WITNESS, "Node 3 is already the witness")
+    check_rejected(node, WITNESS, "quorum dynamic first")
 
 
 @runs_on(SETUPS)

@@ -23,7 +23,7 @@ struct BrokerList {
     #[serde(flatten)]
     freshness: Freshness,
     brokers: Vec<BrokerRow>,
-    /// `null` if the cluster has no witness.
+    /// The witness in the worst state. `null` if the cluster has no witness.
     witness: Option<Witness>,
     /// `null` without the permission, or if no active controller answered.
     controllers: Option<Vec<Controller>>,
@@ -54,7 +54,7 @@ async fn gather(cx: Context, _: NoInput) -> Result<BrokerList> {
     Ok(BrokerList {
         freshness: Freshness::of(&sample),
         brokers: sample.brokers.iter().map(row).collect(),
-        witness: sample.witness.clone(),
+        witness: sample.worst_witness().cloned(),
         problems: problems.map(|problem| DescribedProblem::new(&cx, problem)).collect(),
         controllers: if controllers.is_empty() { None } else { Some(controllers.to_vec()) },
     })

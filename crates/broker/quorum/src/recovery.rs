@@ -103,7 +103,7 @@ impl Survivor {
         if self.is_incomplete {
             return Err(format!("this node has copied only a part of the metadata log. {remedy}"));
         }
-        if self.image().cluster.witness().is_some() {
+        if self.image().cluster.has_witness() {
             return Err(format!("this cluster has a witness. {remedy}"));
         }
 

@@ -16,7 +16,7 @@ use crate::draft::Draft;
 use crate::elections::{preferred_elections, unclean_elections};
 use crate::leader_moves::RecentMoves;
 use crate::sessions::{HeartbeatConnection, Sessions};
-use crate::{Context, Decision, backups, defaults, departures, witness};
+use crate::{Context, Decision, backups, defaults, departures, witness, zones};
 
 /// Maximum number of periodic elections in one decision, as in Kafka.
 const ELECTIONS_MAX: usize = 1000;
@@ -109,13 +109,15 @@ impl ActiveController {
         let broker_epoch = record.broker_epoch;
         let is_new_witness = witness::is_witness(request) && known.is_none();
         if is_new_witness {
-            records.push(witness::feature_record(true));
+            records.push(witness::feature_record(image.cluster.witnesses().len() + 1));
         }
+        records.push(record.into());
 
         let mut registered = Draft::new(context);
-        registered.add(|_| vec![record.into()]);
-        registered.add(|context| defaults::raised_minimums(context, is_new_witness));
-        records.extend(registered.finish(()).records);
+        registered.add(|_| records);
+        registered.add(|context| defaults::raised_minimums(context, is_new_witness && !image.cluster.has_witness()));
+        registered.add(|context| zones::revise_partitions(context, &image.cluster, request.broker_id));
+        let records = registered.finish(()).records;
 
         self.sessions.forget_unregistered(image);
         let session = self.sessions.of(request.broker_id, broker_epoch);

@@ -134,12 +134,13 @@ fn withdraw(
     let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
 
     let cluster = &rules.image.cluster;
-    let can_continue = match cluster.witness() {
+    let can_continue = match cluster.assigned_witness(old) {
         // Producers then get an error at once, and do not wait for a full witness.
         Some(witness) if witness == sender => old.has_committed_records(new.leader),
         witness => {
-            let helps = new.isr.len() == 1 && witness.is_some_and(|id| cluster.is_active(id));
-            new.isr.len() + usize::from(helps) >= rules.min_insync_replicas() && old.isr.contains(&new.leader)
+            let copies = cluster.copies_in_sync(&new);
+            let helps = copies == 1 && witness.is_some_and(|id| cluster.is_active(id));
+            copies + usize::from(helps) >= rules.min_insync_replicas() && old.isr.contains(&new.leader)
         }
     };
     if !can_continue {

@@ -93,7 +93,7 @@ fn check(image: &Image, request: &ControllerRegistrationRequest) -> Result<(), A
         let message = "Controllers can register only with metadata.version 3.7-IV0 or later.";
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
     }
-    if image.cluster.witness().is_some() && request.features.iter().all(|it| it.name != metadata::WITNESS_VERSION) {
+    if image.cluster.has_witness() && request.features.iter().all(|it| it.name != metadata::WITNESS_VERSION) {
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, crate::witness::ONLY_YEOUL));
     }
 

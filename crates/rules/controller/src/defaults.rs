@@ -59,14 +59,22 @@ pub fn default_replication_factor(config: &BrokerConfig, image: &Image) -> i16 {
 pub fn internal_replication_factor(config: &BrokerConfig, cluster: &Cluster) -> i16 {
     let is_local =
         config.node.roles.controller && config.network.controller_listeners.iter().all(Listener::is_loopback);
-    let configured = config.node.voters.len().max(config.node.bootstrap_servers.len());
-    let controllers = configured.max(cluster.controllers().count());
+    let controllers = configured_controllers(config).max(cluster.controllers().count());
     replicas_for(cluster, if is_local { controllers } else { REPLICAS_MAX })
+}
+
+/// Returns the number of controllers that the file of this node names.
+pub(crate) fn configured_controllers(config: &BrokerConfig) -> usize {
+    config.node.voters.len().max(config.node.bootstrap_servers.len())
 }
 
 /// Fenced brokers count, because the placement outlasts their outage.
 fn replicas_for(cluster: &Cluster, expected_brokers: usize) -> i16 {
-    let expected = if cluster.witness().is_some() { 2 } else { expected_brokers };
+    if cluster.has_two_zones() {
+        return 2;
+    }
+
+    let expected = if cluster.has_witness() { 2 } else { expected_brokers };
     let registered = cluster.brokers().filter(|broker| cluster.accepts_replicas(broker.broker_id)).count();
     registered.max(expected).clamp(1, REPLICAS_MAX) as i16
 }

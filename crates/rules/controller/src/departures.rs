@@ -14,8 +14,9 @@ use protocol::{ApiError, ErrorCode};
 
 use crate::brokers::{change_of, fencing};
 use crate::directories::is_offline;
+use crate::draft::Draft;
 use crate::partition_change::{Cause, change_partitions, is_replicated};
-use crate::{Context, Decision, witness};
+use crate::{Context, Decision, witness, zones};
 
 pub(crate) fn fence(context: &Context<'_>, broker: &RegisterBrokerRecord) -> Vec<MetadataRecord> {
     let Some(record) = fencing(broker, true) else { return Vec::new() };
@@ -75,14 +76,18 @@ pub fn unregister_broker(
         }
     };
 
-    let feature = (cluster.witness() == Some(broker_id)).then(|| witness::feature_record(false));
+    let feature = cluster.is_witness(broker_id).then(|| witness::feature_record(cluster.witnesses().len() - 1));
     let cause = Cause::Offline(broker_id);
     let changes = change_partitions(context, Index::Broker(broker_id), |_, partition| {
         partition.has_committed_records(broker_id).then_some(cause)
     });
     let record = UnregisterBrokerRecord { broker_id, broker_epoch: broker.broker_epoch };
     let reply = UnregisterBrokerResponse { error_message: Some(String::new()), ..Default::default() };
-    Decision { records: changes.chain([record.into()]).chain(feature).collect(), reply }
+
+    let mut unregistered = Draft::new(context);
+    unregistered.add(|_| changes.chain([record.into()]).chain(feature).collect());
+    unregistered.add(|context| zones::revise_partitions(context, cluster, broker_id));
+    unregistered.finish(reply)
 }
 
 fn leave_isrs(context: &Context<'_>, broker_id: i32) -> impl Iterator<Item = MetadataRecord> {

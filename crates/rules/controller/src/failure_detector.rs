@@ -32,9 +32,11 @@ const PROBE_ROUNDS: u32 = 5;
 const SILENT_ROUNDS: u32 = 7;
 /// If the quorum has no new leader after these rounds, it returns to its own timeouts.
 const ELECTION_ROUNDS_MAX: u32 = 16;
-/// With more suspects, the controller's own network is the likely cause.
+/// With more suspects, the controller's own network is the likely cause, unless they are in one of two zones.
 /// The limit also keeps the number of probes linear.
 const SUSPECTS_MAX: usize = 3;
+/// The brokers of a larger zone wait for the end of their sessions.
+const PROBES_MAX: usize = 32;
 
 /// Returns the feature for the registrations of this node, with its levels.
 /// `None` if the operator has chosen a session timeout.
@@ -113,8 +115,11 @@ impl FailureDetector {
         self.quiet_rounds = others().map(|id| (id, self.quiet_rounds(id))).collect();
 
         let quiet = Vec::from_iter(others().filter(|id| self.quiet_rounds(*id) >= SUSPECT_ROUNDS));
-        let suspects: &[i32] = if quiet.len() <= SUSPECTS_MAX { &quiet } else { &[] };
-        self.suspects = suspects.iter().map(|id| (*id, peers(image, *id, self.node_id))).collect();
+        // The brokers of a lost zone cannot report each other, so the other zone decides.
+        let is_zone_lost = image.cluster.share_zone(quiet.iter().copied()) && image.cluster.has_two_zones();
+        let lost: &[i32] = if is_zone_lost { &quiet } else { &[] };
+        let suspects: &[i32] = if quiet.len() <= SUSPECTS_MAX { &quiet } else { lost };
+        self.suspects = suspects.iter().map(|id| (*id, peers(image, *id, self.node_id, lost))).collect();
         self.reports.retain(|(suspect, peer)| self.suspects.contains_key(suspect) && !quiet.contains(peer));
 
         // The controller can be a peer too, and then probes like the others.
@@ -156,7 +161,7 @@ impl FailureDetector {
     /// Notes the suspects in the controller's response, and ends all other probes.
     pub fn probe(&mut self, suspects: &[i32]) {
         let rounds = |id| self.probes.get(id).copied().unwrap_or(0);
-        self.probes = suspects.iter().take(SUSPECTS_MAX).map(|id| (*id, rounds(id))).collect();
+        self.probes = suspects.iter().take(PROBES_MAX).map(|id| (*id, rounds(id))).collect();
     }
 
     /// The brokers to which the shell opens a connection in each round.
@@ -200,13 +205,14 @@ impl FailureDetector {
 }
 
 /// The brokers that share an ISR with a suspect. If that is only the controller's node, one cut link would look like
-/// silence, so a third broker or the witness joins.
-fn peers(image: &Image, suspect: i32, controller: i32) -> BTreeSet<i32> {
+/// silence, so a third broker or a witness joins. The brokers of a `lost` zone are no peers.
+fn peers(image: &Image, suspect: i32, controller: i32, lost: &[i32]) -> BTreeSet<i32> {
+    let can_report = |id: &i32| *id != suspect && !lost.contains(id);
     let partitions = image.topics.indexed(Index::Broker(suspect)).filter(|(.., it)| it.isr.contains(&suspect));
     let mut peers = BTreeSet::new();
-    peers.extend(partitions.flat_map(|(.., it)| it.isr.iter().copied()).filter(|id| *id != suspect));
+    peers.extend(partitions.flat_map(|(.., it)| it.isr.iter().copied()).filter(can_report));
     if peers.iter().eq([&controller]) {
-        peers.extend(unfenced(image).find(|id| ![suspect, controller].contains(id)));
+        peers.extend(unfenced(image).find(|id| *id != controller && can_report(id)));
     }
     peers
 }

@@ -124,7 +124,8 @@ fn successor(
         MoveReason::Unreachable => {
             let min_isr = rules.min_insync_replicas().min(old.replicas.len());
             let can_commit = others.clone().filter(|id| old.replicas.contains(id) || min_isr == 2).count() >= min_isr;
-            others.find(|id| *id == sender && old.elr.contains(id) && old.isr.len() == 1 && can_commit)
+            let is_alone = rules.image.cluster.copies_in_sync(old) == 1;
+            others.find(|id| *id == sender && old.elr.contains(id) && is_alone && can_commit)
         }
         MoveReason::Unfit => {
             let is_wanted = |id: i32| old.replicas.contains(&id) && wanted.is_none_or(|wanted| wanted == id);

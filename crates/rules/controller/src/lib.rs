@@ -100,6 +100,7 @@ mod topic_name;
 mod update_features;
 mod views;
 mod witness;
+mod zones;
 
 pub use acls::{create_acls, delete_acls, describe_acls};
 pub use active::{ActiveController, Arrival};

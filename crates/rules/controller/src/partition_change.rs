@@ -5,7 +5,7 @@
 //! therefore has all committed records. It stays eligible until the ISR is large enough again, or until its broker
 //! reports an unclean shutdown.
 //!
-//! A witness can replace the second broker in the ISR.
+//! A witness can replace the second broker in the ISR. With a witness, the brokers of one zone count as one copy.
 //! `docs/internals/decisions/replication.md#rules-of-the-witness` numbers its rules.
 
 use std::cell::OnceCell;
@@ -46,6 +46,8 @@ pub(crate) enum Cause<'a> {
     Reassignment(&'a [i32]),
     /// The reassignment ends without its new replicas.
     Cancellation,
+    /// Other replicas than before share a zone.
+    NewZones,
 }
 
 /// Changes the partitions of an index for which `cause_of` returns a cause.
@@ -87,12 +89,10 @@ impl<'a> TopicRules<'a> {
     /// Returns the record that changes a partition, or `None` if the partition stays as it is.
     pub(crate) fn change(&self, number: i32, old: &Partition, cause: Cause<'_>) -> Option<PartitionChangeRecord> {
         let mut new = requested(self.image, old, cause);
-        // With two brokers in sync, the witness leaves the ISR.
-        if has_two_brokers(&new) {
-            new.isr = new.brokers_in_sync().collect();
-        }
+        self.release_witness(&mut new);
         if matches!(cause, Cause::Proposal(..) | Cause::Reassignment(_)) && new.is_reassigning() {
             self.complete_reassignment(&mut new);
+            self.release_witness(&mut new);
         }
 
         if !matches!(cause, Cause::Directory(..)) {
@@ -104,7 +104,18 @@ impl<'a> TopicRules<'a> {
             assert!(new.leader == NO_LEADER || new.isr.contains(&new.leader), "the leader is not in sync: {new:?}");
         }
 
-        (new != *old).then(|| self.record(number, old, new))
+        (new != *old || cause == Cause::NewZones).then(|| self.record(number, old, new, cause))
+    }
+
+    /// Whether the brokers in sync need no witness: they are at least two, and in different zones.
+    fn has_two_copies(&self, partition: &Partition) -> bool {
+        self.image.cluster.copies_on_brokers(partition) > 1
+    }
+
+    fn release_witness(&self, new: &mut Partition) {
+        if self.has_two_copies(new) {
+            new.isr = new.brokers_in_sync().collect();
+        }
     }
 
     /// Ends a reassignment when its new replicas are in sync (KIP-455). Unlike in Apache Kafka, it also waits while the
@@ -113,10 +124,15 @@ impl<'a> TopicRules<'a> {
         let target = new.target_replicas();
         let awaited =
             if new.removing_replicas.len() > new.adding_replicas.len() { &target } else { &new.adding_replicas };
-        let in_sync = target.iter().filter(|id| new.isr.contains(id)).count();
         let in_sync_min = self.min_insync_replicas().min(target.len()).min(new.isr.len()).max(1);
-        if contains_all(&new.isr, awaited) && in_sync >= in_sync_min {
-            keep_replicas(new, target);
+        if !contains_all(&new.isr, awaited) {
+            return;
+        }
+
+        let mut completed = new.clone();
+        keep_replicas(&mut completed, target);
+        if self.image.cluster.copies_on_brokers(&completed) >= in_sync_min {
+            *new = completed;
         }
     }
 
@@ -137,17 +153,16 @@ impl<'a> TopicRules<'a> {
             old.has_committed_records(*id) && self.image.cluster.is_assigned(old, *id) && !has_lost_records(*id)
         };
 
-        let candidates = self.image.cluster.replicas_and_witness(new);
-        let is_needed = |id: &i32| new.replicas.contains(id) || !has_two_brokers(new);
-        let mut elr: Vec<i32> =
-            candidates.filter(|id| is_complete(id) && is_needed(id) && !new.isr.contains(id)).collect();
+        let witness = self.image.cluster.witness_of(old).filter(|_| is_replicated(new) && !self.has_two_copies(new));
+        let candidates = new.replicas.iter().copied().chain(witness);
+        let mut elr: Vec<i32> = candidates.filter(|id| is_complete(id) && !new.isr.contains(id)).collect();
         elr.sort_unstable();
         // The same members in another order must not count as a change.
         if elr.len() == old.elr.len() && contains_all(&old.elr, &elr) { old.elr.clone() } else { elr }
     }
 
     fn has_min_isr(&self, partition: &Partition) -> bool {
-        partition.isr.len() >= self.min_insync_replicas().min(partition.replicas.len())
+        self.image.cluster.copies_in_sync(partition) >= self.min_insync_replicas().min(partition.replicas.len())
             && partition.brokers_in_sync().next().is_some()
     }
 
@@ -233,13 +248,15 @@ impl<'a> TopicRules<'a> {
         }
     }
 
-    fn record(&self, partition_id: i32, old: &Partition, new: Partition) -> PartitionChangeRecord {
+    fn record(&self, partition_id: i32, old: &Partition, new: Partition, cause: Cause<'_>) -> PartitionChangeRecord {
         let unchanged = PartitionChangeRecord::default();
         let version = self.image.features.metadata_version();
         // Rule 1: the witness discards its log in the new epoch, in which no earlier fetch counts.
-        let releases_witness = self.image.cluster.witness().is_some() && has_two_brokers(&new) && !has_two_brokers(old);
+        let releases_witness =
+            self.image.cluster.has_witness() && self.has_two_copies(&new) && !self.has_two_copies(old);
         let has_new_epoch = new.leader != old.leader
             || releases_witness
+            || cause == Cause::NewZones
             || !contains_all(&new.replicas, &old.replicas)
             || (version.needs_leader_epoch_for_smaller_isr() && !contains_all(&new.isr, &old.isr));
         let recovery = changed(&old.leader_recovery, new.leader_recovery);
@@ -314,7 +331,7 @@ pub(crate) fn set_initial_elrs(image: &Image, partitions: &mut [Partition], min_
         return;
     }
 
-    for new in partitions.iter_mut().filter(|new| new.isr.len() < min_insync_replicas) {
+    for new in partitions.iter_mut().filter(|new| image.cluster.copies_in_sync(new) < min_insync_replicas) {
         new.elr = sorted_difference(&new.replicas, &new.isr);
     }
 }
@@ -344,7 +361,7 @@ fn requested(image: &Image, old: &Partition, cause: Cause<'_>) -> Partition {
         Cause::Cancellation => keep_replicas(&mut new, old.original_replicas()),
         // Rule 3: an eligible broker then leads, if one is available.
         Cause::UncleanElection => new.isr = old.brokers_in_sync().collect(),
-        Cause::Unfenced(_) | Cause::PreferredElection => {}
+        Cause::Unfenced(_) | Cause::PreferredElection | Cause::NewZones => {}
     }
     new
 }
@@ -404,10 +421,6 @@ fn keep_replicas(new: &mut Partition, replicas: Vec<i32>) {
     new.replicas = replicas;
     new.adding_replicas = Vec::new();
     new.removing_replicas = Vec::new();
-}
-
-fn has_two_brokers(partition: &Partition) -> bool {
-    partition.brokers_in_sync().nth(1).is_some()
 }
 
 pub(crate) fn is_replicated(partition: &Partition) -> bool {

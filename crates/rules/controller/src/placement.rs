@@ -6,14 +6,14 @@ use metadata::{DirectoryId, Image, LeaderRecovery, Partition};
 use protocol::messages::RegisterBrokerRecord;
 use protocol::{ApiError, ErrorCode, Uuid};
 
-use crate::Context;
+use crate::{Context, zones};
 
 /// Returns the replicas of new partitions, distributed over brokers and racks.
 /// The first replica of each partition becomes the leader.
 ///
 /// The active brokers lead in turn, from a random start. As in Apache Kafka, another rack matters more than an active
 /// broker: a fence is temporary, but the placement stays.
-/// Brokers that are shutting down or fully cordoned get no replicas.
+/// Fully cordoned brokers get no replicas. Neither do brokers that are shutting down, unless the cluster has two zones.
 pub(crate) fn place_replicas(
     context: &mut Context<'_>,
     partitions: usize,
@@ -37,6 +37,11 @@ pub(crate) fn place_replicas(
              broker(s) are registered or some brokers have all their log directories cordoned."
         ));
     }
+    if wanted > 1 && zones::awaits_second_zone(context) {
+        return refused(
+            "All brokers are in one zone, and a controller has not registered as a broker. Start the second zone.",
+        );
+    }
 
     // A round gives each active broker one partition to lead. In a large cluster, most topics end within their first
     // round. So both the first leader and the first round are random. Otherwise a leader would have the same followers
@@ -59,14 +64,21 @@ pub(crate) fn place_replicas(
         brokers.extend(rotated(&fenced, turn));
         alternate_racks(brokers.into_iter()).iter().take(wanted).map(|broker| broker.broker_id).collect()
     };
-    Ok((0..partitions).map(replicas).collect())
+    let placed: Vec<Vec<i32>> = (0..partitions).map(replicas).collect();
+    match placed.first().and_then(|replicas| zones::only_zone(&context.image.cluster, replicas)) {
+        Some(zone) => refused(&format!("All brokers outside zone {zone} have all their log directories cordoned.")),
+        None => Ok(placed),
+    }
 }
 
 /// Returns the fenced or the active brokers that accept replicas, in an order that alternates between racks.
 fn usable_brokers(image: &Image, fenced: bool) -> Vec<&RegisterBrokerRecord> {
     let cluster = &image.cluster;
-    let has_state =
-        |broker: &RegisterBrokerRecord| if fenced { broker.fenced } else { cluster.is_active(broker.broker_id) };
+    let has_two_zones = cluster.has_two_zones();
+    let has_state = |broker: &RegisterBrokerRecord| match fenced {
+        true => broker.fenced || (has_two_zones && broker.in_controlled_shutdown),
+        false => cluster.is_active(broker.broker_id),
+    };
     let usable = cluster.brokers().filter(|broker| has_state(broker) && cluster.accepts_replicas(broker.broker_id));
     let mut brokers: Vec<&RegisterBrokerRecord> = usable.map(AsRef::as_ref).collect();
     brokers.sort_by_key(|broker| &broker.rack);
@@ -109,7 +121,7 @@ pub(crate) fn check_manual(image: &Image, replicas: &[i32], replication_factor: 
             "The manual partition assignment includes broker {unknown}, but no such broker is registered."
         ));
     }
-    if let Some(witness) = image.cluster.witness().filter(|id| replicas.contains(id)) {
+    if let Some(witness) = image.cluster.witnesses().find(|id| replicas.contains(id)) {
         return refused(format!(
             "The manual partition assignment includes node {witness}, but a witness takes no replicas."
         ));
@@ -121,6 +133,12 @@ pub(crate) fn check_manual(image: &Image, replicas: &[i32], replication_factor: 
     }
     if let Some(pair) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
         return refused(format!("The manual partition assignment includes the broker {} more than once.", pair[0]));
+    }
+    if let Some(zone) = zones::only_zone(&image.cluster, replicas) {
+        return refused(format!(
+            "The manual partition assignment includes only brokers of zone {zone}, but a partition needs a replica in \
+             each of the two zones."
+        ));
     }
     match replication_factor {
         Some(expected) if expected != replicas.len() => refused(format!(

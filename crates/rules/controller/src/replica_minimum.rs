@@ -77,6 +77,6 @@ pub(crate) fn check_record(
 /// Says why no partition can have this many replicas. Fenced brokers count, because they get replicas too.
 fn shortage(cluster: &Cluster, replicas: usize) -> Option<String> {
     let brokers = cluster.brokers().count();
-    let witness = if cluster.witness().is_some() { ", and a witness is no replica" } else { "" };
+    let witness = if cluster.has_witness() { ", and a witness is no replica" } else { "" };
     (brokers < replicas).then(|| format!("the cluster has only {brokers} broker(s){witness}"))
 }

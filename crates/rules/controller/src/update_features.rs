@@ -158,7 +158,7 @@ fn decide(
             check_metadata_downgrade(MetadataVersion(current), MetadataVersion(update.level), upgrade_type)?;
         }
         KRAFT_VERSION => return check_kraft_version(update, current).map(|()| None),
-        ELIGIBLE_LEADER_REPLICAS if update.level == 0 && context.image.cluster.witness().is_some() => {
+        ELIGIBLE_LEADER_REPLICAS if update.level == 0 && context.image.cluster.has_witness() => {
             return Err(update.refused("The witness of this cluster needs eligible leader replicas."));
         }
         _ => check_dependencies(proposed, update)?,

@@ -1,8 +1,8 @@
-//! The membership of a witness.
+//! The membership of witnesses.
 //! `partition_change` has its rules for partitions,
 //! and `docs/internals/decisions/replication.md#the-witness` the reasons.
 
-use metadata::{ELIGIBLE_LEADER_REPLICAS, Image, Index, WITNESS_VERSION};
+use metadata::{ELIGIBLE_LEADER_REPLICAS, Image, Index, WITNESS_VERSION, ZONES_LEVEL};
 use protocol::messages::{BrokerRegistrationRequest, FeatureLevelRecord, MetadataRecord};
 use protocol::{ApiError, ErrorCode};
 
@@ -16,34 +16,30 @@ pub(crate) fn is_witness(request: &BrokerRegistrationRequest) -> bool {
     request.features.iter().any(|feature| metadata::marks_witness(&feature.name, feature.min_supported_version))
 }
 
-/// Checks that a registration fits to the witness of the cluster.
+/// Checks that a registration fits to the witnesses of the cluster.
 /// The response has no message, so a rejected node calls this too.
 ///
 /// # Errors
 /// INVALID_REGISTRATION, or UNSUPPORTED_VERSION for Apache Kafka. The message has the remedy.
 pub fn check_witness(image: &Image, request: &BrokerRegistrationRequest) -> Result<(), ApiError> {
     let id = request.broker_id;
-    if image.cluster.witness().is_some() && request.features.iter().all(|feature| feature.name != WITNESS_VERSION) {
+    if image.cluster.has_witness() && request.features.iter().all(|feature| feature.name != WITNESS_VERSION) {
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, ONLY_YEOUL));
     }
 
     let unregister = |id| format!("run `yeoul cluster unregister --bootstrap-server BROKER --id {id}`");
     let is_broker = || image.cluster.broker(id).is_some() || image.topics.indexed(Index::Broker(id)).next().is_some();
-    let obstacle = match (is_witness(request), image.cluster.witness()) {
-        (false, Some(witness)) if witness == id => Some(format!(
+    let obstacle = match (is_witness(request), image.cluster.is_witness(id)) {
+        (false, true) => Some(format!(
             "Node {id} is the witness of this cluster. Start it with process.roles=witness. To make it a broker, first {}.",
             unregister(id)
         )),
-        (true, Some(other)) if other != id => Some(format!(
-            "Node {other} is already the witness, and a cluster has only one. To replace it, stop it, and start this \
-             machine with node.id={other}, an empty directory and --replace."
-        )),
-        (true, None) if is_broker() => Some(format!(
+        (true, false) if is_broker() => Some(format!(
             "Node {id} is a broker, and a witness would discard its records. Restore its process.roles. To make it a witness, move \
              its replicas to other brokers, stop it and {}.",
             unregister(id)
         )),
-        (true, None) => obstacle_in_cluster(image, id),
+        (true, false) => obstacle_in_cluster(image, id),
         _ => None,
     };
     obstacle.map_or(Ok(()), |message| Err(ApiError::new(ErrorCode::InvalidRegistration, message)))
@@ -67,9 +63,10 @@ pub(crate) fn check_voter(
 }
 
 fn obstacle_in_cluster(image: &Image, witness: i32) -> Option<String> {
-    if let Some(other) = image.cluster.nodes_without(WITNESS_VERSION).find(|id| *id != witness) {
+    let level = level_for(image.cluster.witnesses().len() + 1);
+    if let Some(other) = image.cluster.nodes_below(WITNESS_VERSION, level).find(|id| *id != witness) {
         return Some(format!(
-            "Node {other} runs Apache Kafka or an older Yeoul, which cannot work with a witness. Start that node with this version \
+            "Node {other} runs Apache Kafka or an older Yeoul, which cannot work with this witness. Start that node with this version \
              of Yeoul first."
         ));
     }
@@ -83,7 +80,7 @@ fn obstacle_in_cluster(image: &Image, witness: i32) -> Option<String> {
 
 /// A witness that is in sync or eligible has the second copy of some records.
 pub(crate) fn check_unregistration(image: &Image, id: i32) -> Result<(), ApiError> {
-    if image.cluster.witness() != Some(id) {
+    if !image.cluster.is_witness(id) {
         return Ok(());
     }
     let Some((topic, number, _)) = image.topics.indexed(Index::Broker(id)).next() else { return Ok(()) };
@@ -96,8 +93,16 @@ pub(crate) fn check_unregistration(image: &Image, id: i32) -> Result<(), ApiErro
     Err(ApiError::new(ErrorCode::InvalidRequest, message))
 }
 
+fn level_for(witnesses: usize) -> i16 {
+    match witnesses {
+        0 => 0,
+        1 => 1,
+        _ => ZONES_LEVEL,
+    }
+}
+
 /// The feature is enabled while a witness is registered.
-/// It keeps out the nodes that would take the witness for a broker.
-pub(crate) fn feature_record(has_witness: bool) -> MetadataRecord {
-    FeatureLevelRecord { name: WITNESS_VERSION.to_owned(), feature_level: has_witness.into() }.into()
+/// It keeps out the nodes that would take a witness for a broker.
+pub(crate) fn feature_record(witnesses: usize) -> MetadataRecord {
+    FeatureLevelRecord { name: WITNESS_VERSION.to_owned(), feature_level: level_for(witnesses) }.into()
 }

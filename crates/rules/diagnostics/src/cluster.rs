@@ -26,8 +26,8 @@ pub struct Sample {
     pub groups: Vec<Arc<Group>>,
     /// The registered brokers, ordered by id.
     pub brokers: Vec<Broker>,
-    /// The registered witness. It is not among the brokers.
-    pub witness: Option<Witness>,
+    /// The registered witnesses. They are not among the brokers.
+    pub witnesses: Vec<Witness>,
     /// Whether one of two machines has taken over, and the other has not returned.
     pub(crate) is_taken_over: bool,
     /// `yeoul.topic.replicas.min`.
@@ -112,7 +112,7 @@ impl Sample {
 
     /// Returns the brokers and the witness.
     pub fn nodes(&self) -> impl Iterator<Item = &Broker> {
-        self.brokers.iter().chain(self.witness.iter().map(|witness| &witness.node))
+        self.brokers.iter().chain(self.witnesses.iter().map(|witness| &witness.node))
     }
 
     /// Returns the disks of all brokers.
@@ -187,7 +187,7 @@ impl Sample {
         let sample = Sample {
             at_ms: self.at_ms,
             brokers: self.brokers.iter().map(|broker| restricted_broker(broker, may)).collect(),
-            witness: self.witness.as_ref().map(|witness| restricted_witness(witness, may)),
+            witnesses: self.witnesses.iter().map(|witness| restricted_witness(witness, may)).collect(),
             is_taken_over: self.is_taken_over,
             replicas_min: self.replicas_min,
             clients_work: if may.cluster { self.clients_work } else { self.judge_only(&topics) },

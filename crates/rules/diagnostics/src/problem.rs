@@ -572,11 +572,11 @@ pub(crate) fn is_absent(sample: &Sample, id: i32) -> bool {
 
 fn of_absent_nodes(sample: &Sample) -> Vec<Problem> {
     let mut problems: Vec<_> = no_leader(&sample.topics).into_iter().chain(producers_fail(&sample.topics)).collect();
-    problems.extend(sample.witness_problem());
+    problems.extend(sample.witnesses.iter().filter_map(|witness| sample.witness_problem(witness)));
 
     // An unreachable witness has its own problem.
     let mut brokers = sample.contact.unreachable.clone();
-    brokers.retain(|id| sample.witness.as_ref().is_none_or(|witness| witness.id != *id));
+    brokers.retain(|id| sample.witnesses.iter().all(|witness| witness.id != *id));
     if !brokers.is_empty() {
         problems.push(Problem::BrokersUnreachable { brokers, partitions: sample.totals.health.stalled });
     }

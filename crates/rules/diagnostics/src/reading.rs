@@ -15,8 +15,8 @@ use crate::{
 pub struct Layout {
     /// The id of each registered broker or witness, and whether it is active. Ordered by id.
     pub brokers: Vec<(i32, bool)>,
-    /// The id of the witness.
-    pub witness: Option<i32>,
+    /// The ids of the witnesses.
+    pub witnesses: Vec<i32>,
     /// Whether one of two machines has taken over.
     pub is_taken_over: bool,
     /// `yeoul.topic.replicas.min`.
@@ -70,12 +70,14 @@ pub struct PartitionLayout {
     pub replicas: u16,
     /// The number of replicas in sync.
     pub in_sync: u16,
-    /// `min.insync.replicas`, but at most the number of replicas.
+    /// `min.insync.replicas`, but at most the number of replicas. With one of two zones in sync, it exceeds `in_sync`.
     pub in_sync_min: u16,
     /// Whether all replicas have lost their log directories, and an unclean election can choose an empty leader.
     pub is_lost: bool,
     /// `None` if no witness protects the partition. `replicas` and `in_sync` never count the witness.
     pub witness: Option<WitnessRole>,
+    /// The witness that has this role.
+    pub witness_id: Option<i32>,
 }
 
 /// The counters and offsets of a broker. A broker needs no memory of earlier readings to take a reading.

@@ -186,6 +186,9 @@ pub struct Partition {
     pub is_lost: bool,
     /// `None` if no witness protects the partition. `replicas` and `in_sync` never count the witness.
     pub witness: Option<WitnessRole>,
+    /// The witness that has this role.
+    #[serde(skip)]
+    pub(crate) witness_id: Option<i32>,
     /// `None` if no leader answered.
     pub log: Option<LogExtent>,
     /// `None` if no leader answered, or before the second sample.

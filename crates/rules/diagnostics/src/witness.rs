@@ -1,5 +1,6 @@
-//! The witness of a cluster with two brokers: its state, its room and its problems.
+//! The witnesses of a cluster with two brokers or two zones: their states, their room and their problems.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use schemars::JsonSchema;
@@ -8,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::topic::known_sum;
 use crate::{Broker, BrokerState, HOUR_MS, Partition, Problem, Sample, Topic};
 
-/// The node that stores new messages while only one broker is in sync.
+/// A node that stores new messages while only one broker or zone is in sync.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Witness {
     /// The node id.
@@ -17,14 +18,14 @@ pub struct Witness {
     pub state: WitnessState,
     /// `None` if the witness did not answer, or if the viewer may not describe the cluster.
     pub disk: Option<WitnessDisk>,
-    /// The time in which the protected partitions would fill the room at their current rate. `None` if that rate is 0 or unknown.
+    /// The time in which its partitions would fill the room at their current rate. `None` if that rate is 0 or unknown.
     pub lasts_ms: Option<i64>,
     #[serde(skip)]
     pub(crate) node: Broker,
 }
 
 /// The state of a witness.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum WitnessState {
     /// It only votes.
@@ -72,7 +73,7 @@ impl Witness {
             (BrokerState::Running, Some(_)) => WitnessState::Storing,
             _ => WitnessState::Away,
         };
-        let rate = known_sum(sample.protected().map(|it| Some(it.traffic?.produced_bytes_per_second)));
+        let rate = known_sum(sample.protected_by(node.id).map(|it| Some(it.traffic?.produced_bytes_per_second)));
         let lasts = |(disk, rate): (WitnessDisk, f64)| (disk.room_bytes as f64 * 1e3 / rate) as i64;
         Witness { id: node.id, state, disk, lasts_ms: disk.zip(rate.filter(|rate| *rate > 0.0)).map(lasts), node }
     }
@@ -90,6 +91,15 @@ impl Sample {
         self.topics.iter().flat_map(|topic| &topic.partitions).filter(|partition| partition.witness.is_some())
     }
 
+    fn protected_by(&self, witness: i32) -> impl Iterator<Item = &Partition> {
+        self.protected().filter(move |partition| partition.witness_id == Some(witness))
+    }
+
+    /// Returns the witness in the worst state. Among equals, its room lasts the shortest time.
+    pub fn worst_witness(&self) -> Option<&Witness> {
+        self.witnesses.iter().max_by_key(|witness| (witness.state, witness.lasts_ms.map(Reverse)))
+    }
+
     /// Returns the topics with a partition that no witness protects.
     pub fn unprotected_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.topics.iter().filter(|topic| topic.partitions.iter().any(|partition| partition.witness.is_none()))
@@ -100,18 +110,13 @@ impl Sample {
         self.protected().filter(|partition| partition.witness == Some(role)).count()
     }
 
-    /// Returns the number of partitions that accept acks=all only with the witness.
-    pub(crate) fn needing_witness(&self) -> usize {
-        self.protected().filter(|partition| partition.in_sync < partition.in_sync_min).count()
+    pub(crate) fn has_unusable_witness(&self, partition: &Partition) -> bool {
+        self.witnesses.iter().any(|witness| partition.witness_id == Some(witness.id) && witness.state.is_unusable())
     }
 
-    pub(crate) fn has_unusable_witness(&self) -> bool {
-        self.witness.as_ref().is_some_and(|witness| witness.state.is_unusable())
-    }
-
-    pub(crate) fn witness_problem(&self) -> Option<Problem> {
-        let &Witness { id: witness, state, lasts_ms, .. } = self.witness.as_ref()?;
-        let partitions = self.needing_witness();
+    pub(crate) fn witness_problem(&self, &Witness { id: witness, state, lasts_ms, .. }: &Witness) -> Option<Problem> {
+        // These partitions accept acks=all only with the witness.
+        let partitions = self.protected_by(witness).filter(|it| it.in_sync < it.in_sync_min).count();
         Some(match state {
             WitnessState::Away => Problem::WitnessAway { witness, partitions },
             WitnessState::Full => Problem::WitnessFull { witness, partitions },

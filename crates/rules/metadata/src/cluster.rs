@@ -1,5 +1,6 @@
 //! Brokers and controllers.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use protocol::messages::{
@@ -17,18 +18,18 @@ use crate::{ApplyError, DirectoryId, Partition, marks_witness};
 pub struct Cluster {
     brokers: RedBlackTreeMapSync<i32, Arc<RegisterBrokerRecord>>,
     controllers: RedBlackTreeMapSync<i32, Arc<RegisterControllerRecord>>,
-    witness: Option<i32>,
+    witnesses: BTreeSet<i32>,
 }
 
 impl Cluster {
-    /// Returns the registration of a broker or of the witness.
+    /// Returns the registration of a broker or of a witness.
     pub fn broker(&self, id: i32) -> Option<&Arc<RegisterBrokerRecord>> {
         self.brokers.get(&id)
     }
 
-    /// Returns all registered brokers ordered by id, including fenced ones. The witness is not among them.
+    /// Returns all registered brokers ordered by id, including fenced ones. No witness is among them.
     pub fn brokers(&self) -> impl Iterator<Item = &Arc<RegisterBrokerRecord>> {
-        self.brokers.values().filter(|broker| self.witness != Some(broker.broker_id))
+        self.brokers.values().filter(|broker| !self.is_witness(broker.broker_id))
     }
 
     /// Returns all nodes that send heartbeats, ordered by id.
@@ -36,20 +37,49 @@ impl Cluster {
         self.brokers.values()
     }
 
-    /// Returns the node id of the registered witness, even if it is fenced.
-    pub fn witness(&self) -> Option<i32> {
-        self.witness
+    /// Returns the node ids of the registered witnesses in ascending order, including fenced ones.
+    pub fn witnesses(&self) -> impl ExactSizeIterator<Item = i32> + Clone {
+        self.witnesses.iter().copied()
     }
 
-    /// Returns the witness if it is in sync or eligible.
+    /// Whether a witness is registered.
+    pub fn has_witness(&self) -> bool {
+        !self.witnesses.is_empty()
+    }
+
+    /// Whether this node is a registered witness.
+    pub fn is_witness(&self, id: i32) -> bool {
+        self.witnesses.contains(&id)
+    }
+
+    /// Returns the only witness that may join the ISR of a partition.
+    ///
+    /// A witness keeps a partition while it has records of it. The other partitions follow their preferred leaders,
+    /// which the witnesses take in turn. The next witness stands in for an absent one.
+    pub fn assigned_witness(&self, partition: &Partition) -> Option<i32> {
+        let count = self.witnesses.len();
+        if count < 2 {
+            return self.witnesses().next();
+        }
+        if let Some(storing) = self.witness_of(partition) {
+            return Some(storing);
+        }
+
+        let preferred_leader = *partition.replicas.first()?;
+        let rank = self.brokers().take_while(|broker| broker.broker_id < preferred_leader).count();
+        let mut candidates = self.witnesses().cycle().skip(rank % count).take(count);
+        candidates.clone().find(|id| self.is_active(*id)).or_else(|| candidates.next())
+    }
+
+    /// Returns the witness that is in sync or eligible.
     /// It then has committed records of the partition that a broker lacks.
     pub fn witness_of(&self, partition: &Partition) -> Option<i32> {
-        self.witness.filter(|id| partition.has_committed_records(*id))
+        self.witnesses().find(|id| partition.has_committed_records(*id))
     }
 
     /// Returns the nodes that can be in the ISR of a partition, with the witness last. A single replica has no witness.
     pub fn replicas_and_witness<'a>(&self, partition: &'a Partition) -> impl Iterator<Item = i32> + Clone + use<'a> {
-        let witness = if partition.replicas.len() > 1 { self.witness } else { None };
+        let witness = if partition.replicas.len() > 1 { self.assigned_witness(partition) } else { None };
         partition.replicas.iter().copied().chain(witness)
     }
 
@@ -123,9 +153,9 @@ impl Cluster {
     }
 
     pub(crate) fn register_broker(&mut self, record: &RegisterBrokerRecord) {
-        self.witness.take_if(|id| *id == record.broker_id);
+        self.witnesses.remove(&record.broker_id);
         if record.features.iter().any(|feature| marks_witness(&feature.name, feature.min_supported_version)) {
-            self.witness = Some(record.broker_id);
+            self.witnesses.insert(record.broker_id);
         }
         self.update_broker(record.clone());
     }
@@ -133,7 +163,7 @@ impl Cluster {
     pub(crate) fn unregister_broker(&mut self, record: &UnregisterBrokerRecord) -> Result<(), ApplyError> {
         self.expect("UnregisterBrokerRecord", record.broker_id, record.broker_epoch)?;
         self.brokers.remove_mut(&record.broker_id);
-        self.witness.take_if(|id| *id == record.broker_id);
+        self.witnesses.remove(&record.broker_id);
         Ok(())
     }
 

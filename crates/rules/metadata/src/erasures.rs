@@ -97,7 +97,7 @@ impl Erasures {
             let Some(state) = erasure.state_after_registration(node_id, is_registered) else { continue };
 
             let was_witness = erasure.places.get(&node_id).is_some_and(|place| place.is_witness);
-            let is_witness = if is_registered { cluster.witness() == Some(node_id) } else { was_witness };
+            let is_witness = if is_registered { cluster.is_witness(node_id) } else { was_witness };
             let mut changed = Erasure { completed_ms: None, ..erasure.clone() };
             changed.places.insert(node_id, ErasurePlace { node_id, is_witness, state, ..Default::default() });
             self.by_id.insert_mut(erasure.request.erasure_id, changed);

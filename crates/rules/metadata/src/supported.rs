@@ -55,8 +55,10 @@ pub fn needed_metadata_version(feature: &str, level: i16) -> Option<MetadataVers
 const OWN_LEVELS: [(&str, i16, i16); 2] =
     [(KRAFT_VERSION, 0, 1), (METADATA_VERSION, MetadataVersion::MINIMUM.0, MetadataVersion::LATEST.0)];
 
-/// Level 1 while the cluster has a witness.
+/// Level 1 while the cluster has a witness, and [`ZONES_LEVEL`] while it has several.
 pub const WITNESS_VERSION: &str = "yeoul.witness.version";
+/// A node that supports this level of [`WITNESS_VERSION`] counts copies by zone, and knows several witnesses.
+pub const ZONES_LEVEL: i16 = 2;
 /// Level 1 from a takeover until the other machine has returned.
 pub const TAKEOVER_VERSION: &str = "yeoul.takeover.version";
 /// Level 1 from the first erasure until an operator lowers it.
@@ -83,7 +85,7 @@ pub const RECORD_FEATURES: [&str; 3] = [ERASURE_VERSION, TIER_VERSION, PUT_VERSI
 /// of its feature, and the controller recognizes it by that.
 pub fn registered_features(is_witness: bool) -> impl Iterator<Item = (&'static str, i16, i16)> {
     readable_features().chain([
-        (WITNESS_VERSION, is_witness.into(), 1),
+        (WITNESS_VERSION, is_witness.into(), ZONES_LEVEL),
         (TAKEOVER_VERSION, 0, 1),
         (ERASURE_VERSION, 0, 1),
         (TIER_VERSION, 0, 2),

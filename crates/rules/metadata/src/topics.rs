@@ -118,7 +118,7 @@ impl Partition {
     }
 
     /// Returns the ISR without the witness.
-    pub fn brokers_in_sync(&self) -> impl Iterator<Item = i32> {
+    pub fn brokers_in_sync(&self) -> impl Iterator<Item = i32> + Clone {
         self.isr.iter().copied().filter(|id| self.replicas.contains(id))
     }
 

@@ -207,6 +207,33 @@ fn each_partition_gets_as_many_racks_as_its_movable_replicas_allow() {
 }
 
 #[test]
+fn two_zones_keep_one_replica_each_after_growth_a_drain_and_added_replicas() {
+    for seed in 0..SEEDS {
+        let random = SeededRandom::new(seed);
+        let [old, new] = [2, 0].map(|least| least + random.below(3));
+        let in_zone = |zone| 2 * random.below(old) as i32 + zone;
+        let mut cluster =
+            Cluster::new(2 * (old + new), (0..60).map(|_| vec![in_zone(0), in_zone(1)])).with_loads(&random);
+        for broker in &mut cluster.brokers {
+            broker.rack = Some((broker.id % 2).to_string());
+        }
+
+        let mut grown = cluster.rebalanced();
+        let mut plans = vec![plan(&cluster.brokers, &cluster.partitions, TOLERANCE)];
+        grown.brokers[random.below(2 * old) as usize].role = Role::Drained;
+        plans.push(plan(&grown.brokers, &grown.partitions, TOLERANCE));
+        for partition in &mut cluster.partitions {
+            partition.replicas.truncate(1);
+        }
+        plans.push(rebalancer::grow(&cluster.brokers, &cluster.partitions, 2, TOLERANCE));
+
+        for replicas in plans.concat() {
+            assert_eq!((replicas.len(), cluster.racks(&replicas)), (2, 2), "seed {seed}: {replicas:?}");
+        }
+    }
+}
+
+#[test]
 fn a_drained_broker_keeps_a_replica_only_if_no_other_broker_can_take_it() {
     for (seed, _, after) in cases(10 * SEEDS, Cluster::hostile) {
         for partition in after.partitions.iter().filter(|partition| partition.is_movable) {

@@ -25,6 +25,8 @@ pub(crate) struct Leader {
     followers: Vec<RemoteReplica>,
     /// One of the followers, or this leader.
     witness: Option<i32>,
+    /// The followers in the zone of this leader.
+    neighbors: Vec<i32>,
     /// Since when the ISR is too small.
     small_isr_since_ms: Option<i64>,
     /// Whether the ISR became too small so recently that producers wait for the witness, and get no error.
@@ -55,6 +57,7 @@ impl Leader {
             flushed_end: now.log.flushed,
             followers: brokers.map(follower).collect(),
             witness: partition.witness,
+            neighbors: partition.neighbors.clone(),
             small_isr_since_ms: None,
             awaits_witness: false,
             isr: Isr::new(partition.isr.clone()),
@@ -78,6 +81,7 @@ impl Leader {
     /// Replaces the list of replicas, and keeps what is known about those that stay.
     pub(crate) fn set_replicas(&mut self, partition: &PartitionState) {
         self.witness = partition.witness;
+        self.neighbors.clone_from(&partition.neighbors);
 
         let known = std::mem::take(&mut self.followers);
         let follower = |broker: &Broker| match known.iter().find(|follower| follower.broker.id == broker.id).copied() {
@@ -184,12 +188,22 @@ impl Leader {
         slow.map(|follower| follower.broker.id).filter(|id| !self.isr.committed().contains(id))
     }
 
-    fn in_sync_followers(&self) -> impl Iterator<Item = &RemoteReplica> {
+    fn in_sync_followers(&self) -> impl Iterator<Item = &RemoteReplica> + Clone {
         self.followers.iter().filter(|follower| self.isr.committed().contains(&follower.broker.id))
     }
 
     fn is_witness(&self, follower: &RemoteReplica) -> bool {
         self.witness == Some(follower.broker.id)
+    }
+
+    fn is_in_other_zone(&self, follower: &RemoteReplica) -> bool {
+        !self.neighbors.contains(&follower.broker.id)
+    }
+
+    /// Returns how much this leader and these followers count for `min.insync.replicas`.
+    fn copies_with<'a>(&self, followers: impl Iterator<Item = &'a RemoteReplica> + Clone) -> usize {
+        let has_two_zones = followers.clone().any(|follower| self.is_in_other_zone(follower));
+        if has_two_zones { followers.count() + 1 } else { 1 }
     }
 
     fn in_sync_brokers(&self) -> impl Iterator<Item = &RemoteReplica> {
@@ -253,16 +267,21 @@ impl Leader {
                 && !self.must_delete(follower, now)
         };
 
-        // The witness belongs to the ISR only while no following broker does.
-        let has_broker = self.followers.iter().any(|follower| !self.is_witness(follower) && belongs(follower));
+        // The witness belongs to the ISR only while no broker of another zone does.
+        let is_second_copy = |follower: &RemoteReplica| !self.is_witness(follower) && self.is_in_other_zone(follower);
+        let has_broker = self.followers.iter().any(|follower| is_second_copy(follower) && belongs(follower));
         let caught_up =
             self.followers.iter().filter(|follower| belongs(follower) && !(has_broker && self.is_witness(follower)));
 
-        // Slow followers stay out, but only as many as the ISR can spare.
+        // Slow followers stay out, but only as many as the ISR can spare, and never the last one of the other zones.
         let mut spare = (caught_up.clone().count() + 1).saturating_sub(self.size_without_slow(settings));
+        let mut in_other_zones = caught_up.clone().filter(|follower| self.is_in_other_zone(follower)).count();
         let stays = move |follower: &&RemoteReplica| {
-            let leaves = spare > 0 && follower.latency.is_slow(now.uptime_ms);
+            let is_remote = self.is_in_other_zone(follower);
+            let is_needed = spare == 0 || (is_remote && in_other_zones == 1);
+            let leaves = !is_needed && follower.latency.is_slow(now.uptime_ms);
             spare -= usize::from(leaves);
+            in_other_zones -= usize::from(leaves && is_remote);
             !leaves
         };
         let wanted = caught_up.filter(stays).map(RemoteReplica::as_isr_member);
@@ -321,13 +340,13 @@ impl Leader {
 
     /// Whether the ISR has fewer members than `min.insync.replicas` requires.
     pub(crate) fn is_under_min_isr(&self, settings: &Settings) -> bool {
-        self.in_sync_followers().count() + 1 < self.min_isr(settings)
+        self.copies_with(self.in_sync_followers()) < self.min_isr(settings)
     }
 
     /// Whether the ISR stays smaller than `min.insync.replicas` even if the controller accepts the proposal.
     pub(crate) fn lost_min_isr(&self, settings: &Settings) -> bool {
         let followers = self.followers.iter().filter(|follower| self.isr.may_contain(follower.broker.id));
-        followers.count() + 1 < self.min_isr(settings)
+        self.copies_with(followers) < self.min_isr(settings)
     }
 
     /// Returns the smallest log start offset of all live replicas. `None` if it is not known yet.

@@ -31,8 +31,10 @@ pub struct PartitionState {
     pub partition_epoch: i32,
     /// The brokers with a replica, including this one and the witness.
     pub replicas: Vec<Broker>,
-    /// The node id of the witness, if the cluster has one.
+    /// The node id of the partition's witness, if the cluster has one.
     pub witness: Option<i32>,
+    /// The other replicas in the zone of the leader. With only these, the ISR counts as a single copy.
+    pub neighbors: Vec<i32>,
     /// The broker ids of the in-sync replicas.
     pub isr: Vec<i32>,
     /// The broker ids of the eligible leader replicas: they have all committed records, but are not in sync (KIP-966).

@@ -1,4 +1,4 @@
-//! The witness: a node that stores the new records of a partition while only one broker is in sync.
+//! The witness: a node that stores the new records of a partition while only one broker or zone is in sync.
 //! `docs/internals/decisions/replication.md#rules-of-the-witness` numbers its rules.
 //!
 //! The log of a witness has the log start offset of its leader.
@@ -59,7 +59,7 @@ impl LogOffsets {
 pub struct WitnessPartition {
     /// Whether the ISR or the ELR contains the witness.
     pub is_electable: bool,
-    /// The size of the ISR without the witness.
+    /// The size of the ISR without the witness, or 1 if these brokers share a zone.
     pub brokers_in_sync: usize,
     /// `min.insync.replicas`, but at most the number of replicas.
     pub min_isr: usize,

@@ -38,6 +38,7 @@ fn main() {
         elr: Vec::new(),
         incomplete_new_replicas: 0,
         witness: None,
+        neighbors: Vec::new(),
     };
     let mut leader =
         Replica::new(1, Settings { min_insync_replicas: 2, replica_lag_time_max_ms: 30_000, slow_ms: 500 }, 10);

@@ -15,8 +15,7 @@ impl<'a> ClusterView<'a> {
     /// Returns the endpoint of a broker that is not fenced.
     pub(super) fn endpoint(self, broker_id: i32) -> Option<&'a BrokerEndpoint> {
         let cluster = &self.image.cluster;
-        let broker =
-            cluster.broker(broker_id).filter(|broker| !broker.fenced && cluster.witness() != Some(broker_id))?;
+        let broker = cluster.broker(broker_id).filter(|broker| !broker.fenced && !cluster.is_witness(broker_id))?;
         broker.end_points.iter().find(|endpoint| endpoint.name == self.listener_name)
     }
 
@@ -40,8 +39,7 @@ impl<'a> ClusterView<'a> {
     /// A fenced leader counts as eligible, as in Kafka (KIP-966).
     pub(super) fn isr_and_elr(self, partition: &Partition) -> (Vec<i32>, Vec<i32>) {
         let is_away = partition.isr == [partition.leader] && !self.image.cluster.is_active(partition.leader);
-        let brokers =
-            |ids: &[i32]| ids.iter().copied().filter(|id| Some(*id) != self.image.cluster.witness()).collect();
+        let brokers = |ids: &[i32]| ids.iter().copied().filter(|id| !self.image.cluster.is_witness(*id)).collect();
         if is_away && self.image.features.elr_enabled() {
             (Vec::new(), brokers(&partition.isr))
         } else {

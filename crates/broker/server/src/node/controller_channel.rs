@@ -73,8 +73,12 @@ impl Node {
     }
 
     /// Whether this controller only copies the log, because it is not among the voters.
+    /// Of several witnesses, only one needs a vote.
     pub(crate) fn is_observing_controller(&self) -> bool {
-        self.config().node.roles.controller && self.quorum.voter_status().get() == VoterStatus::Observer
+        let is_further_witness = self.is_witness() && self.quorum.image().image.cluster.witnesses().len() > 1;
+        self.config().node.roles.controller
+            && !is_further_witness
+            && self.quorum.voter_status().get() == VoterStatus::Observer
     }
 
     /// Decides a request here if this node is the active controller, and otherwise [sends](Node::ask_controller) it.

@@ -33,7 +33,7 @@ use moves::Moves;
 use replication::Replicas;
 use scrub::Scrub;
 pub(crate) use served::{
-    CommittedTier, IsrChanges, JournalTurn, Partition, PartitionRead, ServedPartitions, in_sync_min,
+    CommittedTier, IsrChanges, JournalTurn, Partition, PartitionRead, ServedPartitions, in_sync_min, in_sync_needed,
 };
 
 use crate::log_dirs::directories::Directories;

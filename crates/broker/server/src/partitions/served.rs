@@ -89,6 +89,17 @@ pub(crate) fn in_sync_min(settings: &config::TopicConfig, known: &metadata::Part
     usize::try_from(settings.min_insync_replicas).unwrap_or(0).min(replicas)
 }
 
+/// Like [`in_sync_min`], but the brokers of one zone need a further member, however many of them are in sync.
+pub(crate) fn in_sync_needed(
+    cluster: &metadata::Cluster,
+    settings: &config::TopicConfig,
+    known: &metadata::Partition,
+) -> usize {
+    let minimum = in_sync_min(settings, known);
+    let lacks_zone = minimum > 1 && cluster.copies_on_brokers(known) == 1;
+    if lacks_zone { minimum.max(known.brokers_in_sync().count() + 1) } else { minimum }
+}
+
 /// The result of [`Partition::read`].
 pub(crate) struct PartitionRead {
     pub(crate) slice: LogSlice,

@@ -391,9 +391,12 @@ fn cut_list(names: &[String], bytes_max: usize) -> Vec<String> {
 
 /// A node without a replica must confirm too, because it can have a former replica.
 fn first_places(image: &Image, record: &ErasureRecord) -> Vec<ErasurePlace> {
-    let witness = image.cluster.witness();
-    let place =
-        |node_id, state| ErasurePlace { node_id, is_witness: witness == Some(node_id), state, ..Default::default() };
+    let place = |node_id, state| ErasurePlace {
+        node_id,
+        is_witness: image.cluster.is_witness(node_id),
+        state,
+        ..Default::default()
+    };
     let registered = image.cluster.brokers_and_witness().map(|broker| broker.broker_id);
     let awaited = registered.chain(record.waits_for_table.then_some(ErasurePlace::TABLE));
     let gone = replicas(image, record).into_iter().filter(|id| image.cluster.broker(*id).is_none());
@@ -617,7 +620,7 @@ fn reported_place(image: &Image, request: &ConfirmErasureRequest, principal: &st
     };
 
     let strays = if request.node_id >= 0 { cut_strays(image, &request.strays) } else { Vec::new() };
-    let is_witness = image.cluster.witness() == Some(request.node_id);
+    let is_witness = image.cluster.is_witness(request.node_id);
     ErasurePlace { node_id: request.node_id, is_witness, state, time_ms, obstacle, strays, ..Default::default() }
 }
 

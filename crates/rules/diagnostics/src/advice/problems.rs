@@ -115,7 +115,7 @@ impl Sample {
         .because(say!("With one replica or `min.insync.replicas=1`, an acknowledged message can have a single copy."));
 
         let replicas = self.brokers.len().min(3);
-        if replicas == 2 && self.witness.is_none() {
+        if replicas == 2 && self.witnesses.is_empty() {
             advice = advice.because(say!(
                 "A minimum of 2 stops `acks=all` while one of two brokers is down, so first add a broker or a witness."
             ));

@@ -31,8 +31,11 @@ pub struct StatusReport {
     pub has_active_controller: Option<bool>,
     /// The brokers, the witness and the voters, ordered by id.
     pub nodes: Vec<NodeStatus>,
-    /// `None` if the cluster has no witness.
+    /// The witness in the worst state. `None` if the cluster has no witness.
     pub witness: Option<WitnessStatus>,
+    /// The node ids of all witnesses.
+    #[serde(default)]
+    pub witnesses: Vec<i32>,
     /// `None` if no topic is backed up.
     pub backup: Option<BackupStatus>,
     /// `None` if no broker reports a restore point, and no topic is backed up.
@@ -80,7 +83,7 @@ pub struct WitnessStatus {
     pub room_bytes: Option<u64>,
     pub lasts_ms: Option<i64>,
     pub unprotected_topics: usize,
-    /// The same in sentences. The first has the state.
+    /// The same in sentences, for all witnesses. The first has a state.
     pub summary: Vec<String>,
     /// The parts of these sentences, for a translation.
     pub phrases: Vec<Phrase>,
@@ -174,7 +177,8 @@ impl Sample {
             checks: Vec::new(),
             has_active_controller: self.contact.quorum.is_active(),
             nodes: ids.into_iter().map(node).collect(),
-            witness: self.witness.as_ref().map(|witness| self.witness_status(witness)),
+            witness: self.worst_witness().map(|witness| self.witness_status(witness)),
+            witnesses: self.witnesses.iter().map(|witness| witness.id).collect(),
             backup: self.backup(),
             point: self.point(),
             store: None,
@@ -189,7 +193,7 @@ impl Sample {
 
     /// The third broker raises the default minimum to 2, also for the topics that two brokers have created.
     fn third_replica_advice(&self, connection: &[String]) -> Option<String> {
-        if self.brokers.len() < 3 || self.witness.is_some() {
+        if self.brokers.len() < 3 || !self.witnesses.is_empty() {
             return None;
         }
         let needs_both = |partition: &Partition| partition.replicas == 2 && partition.in_sync_min == 2;
@@ -241,7 +245,7 @@ impl Sample {
             // The faults of a silent broker are unknown.
             && self.silent.iter().all(|it| never_reports(it.broker))
             // A witness frees its space some seconds after the brokers are in sync.
-            && self.witness.as_ref().is_none_or(|it| it.state == WitnessState::Idle || never_reports(it.id))
+            && self.witnesses.iter().all(|it| it.state == WitnessState::Idle || never_reports(it.id))
             && !self.is_taken_over
             && health.in_sync == health.partitions
     }
@@ -267,7 +271,7 @@ impl Sample {
         let leader = partition.leader.and_then(|id| self.broker(id));
         let lacks_disk = leader.is_some_and(|it| it.condition.leads_on_full_disk || it.condition.has_hanging_disk);
         // A full witness stays in the ISR of a quiet partition until the next message.
-        let lacks_witness = self.has_unusable_witness() && partition.in_sync < partition.in_sync_min;
+        let lacks_witness = self.has_unusable_witness(partition) && partition.in_sync < partition.in_sync_min;
         partition.health().failing() > 0 || lacks_disk || lacks_witness
     }
 

@@ -4,11 +4,15 @@ use super::{Advice, Sentence, Value, name, number, say, say_n};
 use crate::{DAY_MS, Sample, Witness, WitnessRole, WitnessState};
 
 impl Sample {
-    /// Says what the witness does, how long its disk lasts, and which topics it does not protect.
+    /// Says what each witness does, how long its disk lasts, and which topics it does not protect.
     /// Empty without a witness.
     pub fn witness_summary(&self) -> Vec<Sentence> {
-        let Some(witness) = &self.witness else { return Vec::new() };
-        [Some(state(witness)), stored(witness), room(witness), self.unprotected()].into_iter().flatten().collect()
+        if self.witnesses.is_empty() {
+            return Vec::new();
+        }
+
+        let of_each = self.witnesses.iter().flat_map(|witness| [Some(state(witness)), stored(witness), room(witness)]);
+        of_each.chain([self.unprotected()]).flatten().collect()
     }
 
     fn unprotected(&self) -> Option<Sentence> {
@@ -26,7 +30,7 @@ impl Sample {
 
     pub(super) fn witness_helps(&self) -> Option<Sentence> {
         let partitions = self.witnessed(WitnessRole::InSync);
-        if partitions == 0 || self.has_unusable_witness() {
+        if partitions == 0 || self.witnesses.iter().any(|witness| witness.state.is_unusable()) {
             return None;
         }
 

@@ -56,9 +56,10 @@ impl Merger {
         let topics = topics::merge(layout, &readings, &windows, &self.previous, now_ms);
         let mut sample = Sample { at_ms: now_ms, topics, contact: layout.contact.clone(), ..Sample::default() };
         sample.brokers = self.brokers.describe(layout, &readings, &sample);
-        let witness = sample.brokers.extract_if(.., |node| Some(node.id) == layout.witness).next();
-        let disk = layout.witness.and_then(|id| readings.get(&id)?.witness);
-        sample.witness = witness.map(|node| Witness::of(node, disk, &sample));
+        for node in Vec::from_iter(sample.brokers.extract_if(.., |node| layout.witnesses.contains(&node.id))) {
+            let disk = readings.get(&node.id).and_then(|reading| reading.witness);
+            sample.witnesses.push(Witness::of(node, disk, &sample));
+        }
         sample.is_taken_over = layout.is_taken_over;
         sample.replicas_min = layout.replicas_min;
         sample.totals = Totals { produce_latency_ms: self.brokers.produce_latency_ms(&readings), ..Totals::default() };

@@ -39,7 +39,6 @@ pub(super) fn merge(
     let mut partitions = Vec::new();
     let unreachable = &layout.contact.unreachable;
     let reaches_controller = |id| layout.contact.quorum.controllers().iter().any(|it| it.id == id && it.is_up_to_date);
-    let reaches_witness = layout.witness.is_some_and(|id| !unreachable.contains(&id));
     let merge = |layout: &TopicLayout| {
         let stalling = layout.in_sync_replicas.iter().filter(|(_, broker)| unreachable.contains(broker));
         let stalled: Vec<i32> = stalling.map(|(partition, _)| *partition).collect();
@@ -49,6 +48,7 @@ pub(super) fn merge(
         partitions.extend(layout.partitions.iter().map(|partition| {
             let before = before.and_then(|before| before.partition(partition.partition));
             // If only the link between two brokers is cut, the other leader continues with the witness.
+            let reaches_witness = partition.witness_id.is_some_and(|id| !unreachable.contains(&id));
             let has_witness =
                 reaches_witness && partition.witness == Some(WitnessRole::InSync) && partition.in_sync == 1;
             let continues = has_witness && partition.leader.is_some_and(reaches_controller);
@@ -116,7 +116,7 @@ fn merge_partition(
     log: Option<(&LogReading, Window)>,
     before: Option<&Partition>,
 ) -> Partition {
-    let PartitionLayout { partition, leader, replicas, in_sync, in_sync_min, is_lost, witness } = *layout;
+    let PartitionLayout { partition, leader, replicas, in_sync, in_sync_min, is_lost, witness, witness_id } = *layout;
     // The counters of a new partition start at 0. The counters of another leader are not comparable.
     let baseline = match before {
         None => Some(Counters::default()),
@@ -131,6 +131,7 @@ fn merge_partition(
         in_sync_min,
         is_lost,
         witness,
+        witness_id,
         baseline,
         ..Partition::default()
     };

@@ -62,7 +62,7 @@ struct InitArgs {
     /// Host of each node of a cluster, separated by commas; a host can occur several times
     #[arg(long, value_name = "HOSTS", value_delimiter = ',')]
     nodes: Vec<String>,
-    /// Host of a witness, for a cluster with two --nodes
+    /// Host of a witness, for a cluster with two --nodes, or with --racks that alternate between two zones
     #[arg(long, value_name = "HOST", requires = "nodes")]
     witness: Option<String>,
     /// Port for logins with a password; nodes use the next two ports. Each further node on the same host adds 10
@@ -89,10 +89,10 @@ fn curves() -> impl TypedValueParser<Value = Curve> {
 pub fn run(args: &SecurityArgs) -> Result<(), Failure> {
     let SecurityCommand::Init(args) = &args.command;
     let host = Host::real();
-    if args.witness.is_some() && args.nodes.len() != 2 {
-        return Err(Failure::Usage(
-            "--witness needs exactly two hosts in --nodes. Three brokers need no witness.".to_owned(),
-        ));
+    if args.witness.is_some() && args.nodes.len() != 2 && !args.services.has_two_zones() {
+        let message = "--witness needs exactly two hosts in --nodes, or --racks with pairs of the same two zones, such as \
+            a,b,a,b. Brokers in three zones need no witness.";
+        return Err(Failure::Usage(message.to_owned()));
     }
     if !args.services.racks.is_empty() && args.services.racks.len() != args.nodes.len() {
         return Err(Failure::Usage("--racks needs one rack for each host in --nodes.".to_owned()));

@@ -92,6 +92,9 @@ pub fn directory(path: &Path) -> Result<String, String> {
     text.map(str::to_owned).ok_or_else(unusable)
 }
 
+const WITNESS_RACK: &str = "broker.rack=witnesses\n";
+const READS_IN_ZONE: &str = "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector\n";
+
 /// All choices.
 pub struct Plan {
     /// An absolute path.
@@ -119,6 +122,11 @@ impl Plan {
         &self.nodes[..self.nodes.len() - usize::from(self.has_witness)]
     }
 
+    /// With a witness, one node of each zone votes.
+    fn is_controller(&self, node: &Node) -> bool {
+        node.id <= CONTROLLERS_MAX - usize::from(self.has_witness) || !self.brokers().contains(node)
+    }
+
     fn bootstrap_servers(&self, offset: u16) -> String {
         self.brokers().iter().map(|node| node.address(offset)).collect::<Vec<_>>().join(",")
     }
@@ -129,7 +137,7 @@ impl Plan {
         let user = &self.user;
         let folder = escaped(&self.folder(node));
         let data = escaped(&self.data(node));
-        let is_controller = id <= CONTROLLERS_MAX;
+        let is_controller = self.is_controller(node);
         let is_witness = !self.brokers().contains(node);
         let roles = match (is_witness, is_controller) {
             (true, _) => "witness",
@@ -151,13 +159,17 @@ impl Plan {
         let bound = listeners(Node::bound);
         let advertised = listeners(Node::address);
 
-        let voters = self.nodes.iter().take(CONTROLLERS_MAX).map(|node| format!("{}@{}", node.id, node.address(1)));
+        let voters = self.nodes.iter().filter(|node| self.is_controller(node));
+        let voters = voters.map(|node| format!("{}@{}", node.id, node.address(1)));
         let voters = voters.collect::<Vec<_>>().join(",");
         let mechanisms = MECHANISMS.join(",");
-        let replicas = self.brokers().len().min(3);
+        let replicas = if self.has_witness { 2 } else { self.nodes.len().min(3) };
         let in_sync = self.nodes.len().min(3).div_ceil(2);
         let http = self.http_settings(node);
-        let services = self.services.settings(id - 1, (!is_witness).then(|| node.bound(4)));
+        let mut services = self.services.settings(id - 1, (!is_witness).then(|| node.bound(4)));
+        if self.has_witness && self.services.has_two_zones() {
+            services.insert_str(0, if is_witness { WITNESS_RACK } else { READS_IN_ZONE });
+        }
 
         format!(
             "process.roles={roles}
@@ -366,6 +378,16 @@ mod tests {
         assert_eq!(plan.bootstrap_servers(0), "a:9092,b:9092");
         assert!(witness.node.roles.witness && witness.network.listeners.iter().all(|it| it.name == "NODES"));
         assert!(plan.server_settings(&plan.nodes[0]).contains("factor=2\nmin.insync.replicas=2"));
+    }
+
+    #[test]
+    fn each_of_two_zones_and_their_witness_has_one_voter() {
+        let services = Services { racks: ["a", "b", "a", "b"].map(str::to_owned).to_vec(), ..Services::default() };
+        let plan = Plan { has_witness: true, services, ..plan(&["a1", "b1", "a2", "b2", "w"], &[]) };
+        let votes = [0, 1, 2, 3, 4].map(|index| config(&plan, index).node.roles.controller);
+        assert_eq!(votes, [true, true, false, false, true]);
+        assert!(plan.server_settings(&plan.nodes[3]).contains("\ndefault.replication.factor=2\n"));
+        assert!(plan.server_settings(&plan.nodes[4]).contains("\nbroker.rack=witnesses\n"));
     }
 
     #[test]

@@ -43,6 +43,12 @@ fn pair(text: &str) -> Result<(String, String), &'static str> {
 }
 
 impl Services {
+    /// Whether the racks alternate between two zones, which get equally many brokers.
+    pub fn has_two_zones(&self) -> bool {
+        let [first, second, ..] = self.racks.as_slice() else { return false };
+        first != second && self.racks.chunks(2).all(|pair| pair == &self.racks[..2])
+    }
+
     /// Returns the lines for the node at this index. `registry` is the address for its registry, if it is a broker.
     pub fn settings(&self, index: usize, registry: Option<String>) -> String {
         let mut lines = String::new();

@@ -21,7 +21,8 @@ pub fn status(report: &StatusReport, has_checklist: bool, language: Language) ->
     let mut text = format!("{} {}.\n\n", say(verdict), in_sync(report, language));
 
     let witness = report.witness.as_ref();
-    let rows = report.nodes.iter().map(|it| node(it, witness.is_some_and(|witness| witness.id == it.id), language));
+    let is_witness = |id| report.witnesses.contains(&id) || witness.is_some_and(|witness| witness.id == id);
+    let rows = report.nodes.iter().map(|it| node(it, is_witness(it.id), language));
     text += &language.table(["NODE", "ADDRESS", "STATE", "CONTROLLER", "LEADS", "VERSION"], rows);
     if let Some(witness) = witness {
         let lines = Vec::from_iter(witness.summary.iter().map(|line| language.say(line, &witness.phrases)));

@@ -177,7 +177,7 @@ fn look_up(
 ) -> Result<Lookup, ErrorCode> {
     let up_to = read_limit(request);
     let is_follower = up_to == ReadLimit::Follower;
-    let is_from_witness = || is_follower && broker.node.published().image.cluster.witness() == Some(request.replica_id);
+    let is_from_witness = || is_follower && broker.node.published().image.cluster.is_witness(request.replica_id);
     let spec = match spec_of(requested.timestamp, version)? {
         // A witness has no store.
         OffsetSpec::Earliest if is_from_witness() => OffsetSpec::EarliestLocal,

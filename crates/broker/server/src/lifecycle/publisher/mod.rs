@@ -327,10 +327,11 @@ impl Publisher {
         }
         self.replicas.brokers_changed(&committed.image, &delta.changed_brokers);
 
-        // The witness belongs to all partitions, and its feature ends with its registration.
-        if delta.features_changed
-            || committed.image.cluster.witness().is_some_and(|id| delta.changed_brokers.contains(&id))
-        {
+        // A single witness belongs to all partitions, and the feature changes when the last or the second one leaves.
+        // Each registration can change how several witnesses share the partitions.
+        let cluster = &committed.image.cluster;
+        let affects_witness = |id: &i32| cluster.is_witness(*id) || cluster.witnesses().len() > 1;
+        if delta.features_changed || delta.changed_brokers.iter().any(affects_witness) {
             self.apply_local_topics(committed);
         }
 
@@ -521,10 +522,11 @@ impl Publisher {
         let mut replicated = Vec::new();
         for assigned @ AssignedReplica { committed, topic, settings, number, known, .. } in partitions {
             let log = dir.log(&TopicPartition::new(Arc::clone(&topic.name), number));
-            let is_registered = committed.image.cluster.witness() == Some(self.node_id);
+            let cluster = &committed.image.cluster;
+            let is_registered = cluster.is_witness(self.node_id);
             let witnessed = WitnessPartition {
                 is_electable: known.has_committed_records(self.node_id),
-                brokers_in_sync: known.brokers_in_sync().count(),
+                brokers_in_sync: cluster.copies_on_brokers(known),
                 min_isr: in_sync_min(settings, known),
                 has_begun: is_registered && log.is_some_and(|log| log.role_epoch() == Some(known.leader_epoch)),
             };
@@ -535,7 +537,7 @@ impl Publisher {
                     discarded.push(log);
                 }
             }
-            if is_registered && witnessed.replicates() {
+            if cluster.assigned_witness(known) == Some(self.node_id) && witnessed.replicates() {
                 replicated.push(assigned);
             } else {
                 self.end_role(topic, number);
@@ -789,8 +791,10 @@ impl AssignedReplica<'_> {
 
     /// Whether the partition can commit records only with the witness.
     fn needs_witness(&self) -> bool {
-        let has_witness = self.committed.image.cluster.witness().is_some();
-        has_witness && self.known.brokers_in_sync().count() < 2 && in_sync_min(self.settings, self.known) == 2
+        let cluster = &self.committed.image.cluster;
+        cluster.has_witness()
+            && cluster.copies_on_brokers(self.known) < 2
+            && in_sync_min(self.settings, self.known) == 2
     }
 
     fn missing_records(&self, node_id: i32) -> MissingRecords {

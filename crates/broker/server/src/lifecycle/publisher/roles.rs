@@ -11,7 +11,7 @@ use crate::coordinators::shell::PartitionLog;
 use crate::log_dirs::directories::OpenDirectory;
 use crate::partitions::replication::{LocalReplica, Role, complete_truncation};
 use crate::partitions::tier::start::StartingReplica;
-use crate::partitions::{CommittedTier, Partition, in_sync_min};
+use crate::partitions::{CommittedTier, Partition, in_sync_needed};
 
 impl Publisher {
     /// Executes the steps of [`tier::start::next_step`], until the replica has its role or must wait.
@@ -204,7 +204,7 @@ impl Publisher {
             role_began_ms,
             replica,
             in_sync: known.isr.len(),
-            in_sync_min: in_sync_min(settings, known),
+            in_sync_min: in_sync_needed(&assigned.committed.image.cluster, settings, known),
             key_validation: settings.key_validation,
             value_validation: settings.value_validation,
             has_puts: settings.has_puts,

@@ -51,6 +51,10 @@ async fn replace_voter(broker: &Broker, endpoints: &[Listener]) -> Result<(), Fa
     let own_directory = broker.node.quorum.directory_id();
     let options = broker.node.client_options(Route::Controller, voter_id.to_string(), REQUEST_TIMEOUT);
     let survey = survey(&broker.node.quorum, &broker.node.config(), &options).await?;
+    if survey.has_other_witness(&broker.node.quorum.image().image, voter_id) {
+        return Ok(());
+    }
+
     survey.check_vacancy(voter_id, Some(own_directory))?;
     if let Some(voter_directory_id) = survey.voter_directory(voter_id) {
         if voter_directory_id == own_directory {

@@ -104,6 +104,13 @@ impl Survey {
         }
     }
 
+    /// Whether this node is a witness that must not become a voter, because another witness is one.
+    /// Two of them could take the majority with them when their zone fails.
+    pub(super) fn has_other_witness(&self, image: &Image, node_id: i32) -> bool {
+        let votes = |id| self.voter_directory(id).is_some();
+        image.cluster.is_witness(node_id) && !votes(node_id) && image.cluster.witnesses().any(votes)
+    }
+
     /// The directory id of the voter with a node id.
     pub(super) fn voter_directory(&self, node_id: i32) -> Option<Uuid> {
         self.after

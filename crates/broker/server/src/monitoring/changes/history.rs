@@ -1,6 +1,6 @@
 //! Derives the changes of topics, settings and brokers from the records of the metadata log. Pure.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use metadata::{ConfigResource, ResourceType, marks_witness};
 use protocol::Uuid;
@@ -36,7 +36,7 @@ pub(super) struct History {
     incarnations: BTreeMap<i32, Uuid>,
     /// The incarnation with which each broker went down.
     down: BTreeMap<i32, Uuid>,
-    witness: Option<i32>,
+    witnesses: BTreeSet<i32>,
     access: AccessHistory,
     /// The topic whose records continue the last change.
     growing: Option<Uuid>,
@@ -109,7 +109,7 @@ impl History {
             }
             MetadataRecord::UnregisterBroker(record) => {
                 self.incarnations.remove(&record.broker_id)?;
-                return Some(match self.witness.take_if(|id| *id == record.broker_id) {
+                return Some(match self.witnesses.take(&record.broker_id) {
                     Some(witness) => Event::WitnessRemoved { witness },
                     None => Event::BrokerRemoved { broker: record.broker_id },
                 });
@@ -174,7 +174,7 @@ impl History {
     }
 
     fn set_fenced(&mut self, broker: i32, is_fenced: bool) -> Option<Event> {
-        let can_fail_over = self.incarnations.len() > 1 && self.witness != Some(broker);
+        let can_fail_over = self.incarnations.len() > 1 && !self.witnesses.contains(&broker);
         if !can_fail_over {
             return None;
         }
@@ -192,7 +192,8 @@ impl History {
         match self.incarnations.insert(broker, record.incarnation_id) {
             Some(before) if before == record.incarnation_id => None,
             _ if record.features.iter().any(|it| marks_witness(&it.name, it.min_supported_version)) => {
-                Some(Event::WitnessStarted { witness: *self.witness.insert(broker) })
+                self.witnesses.insert(broker);
+                Some(Event::WitnessStarted { witness: broker })
             }
             None => Some(Event::BrokerAdded { broker }),
             Some(_) => Some(Event::BrokerRestarted { broker }),

@@ -18,6 +18,7 @@ const USED_SHARE_MAX: f64 = 0.8;
 /// The number of topics that get their own command.
 const COMMANDS_MAX: usize = 10;
 const SILENT: &str = "a node does not answer";
+const SEPARATE: &str = "separate controllers do not report this, so check them by hand";
 
 /// A check of a node's own settings.
 struct Rule {
@@ -119,7 +120,7 @@ impl Checklist<'_> {
 
     fn replicas(&self) -> Check {
         let name = "replicas";
-        let needed: u16 = if self.sample.witness.is_some() { 2 } else { 3 };
+        let needed: u16 = if self.image.cluster.has_witness() { 2 } else { 3 };
         if self.sample.brokers.len() < needed.into() {
             return failed(name, "one failed broker stops writes, or loses records", &fixes::nodes(self.connection));
         }
@@ -135,7 +136,10 @@ impl Checklist<'_> {
             return failed(name, &finding, &format!("Add replicas:\n  {command}"));
         }
 
-        let is_wrong = |it: &Partition| it.in_sync_min < 2 || (it.in_sync_min >= it.replicas && it.witness.is_none());
+        // After the loss of one of two zones, only the witness can supply the second copy.
+        let has_two_zones = self.image.cluster.has_two_zones();
+        let lacks_spare = |it: &Partition| it.witness.is_none() && (has_two_zones || it.in_sync_min >= it.replicas);
+        let is_wrong = |it: &Partition| it.in_sync_min < 2 || lacks_spare(it);
         if partitions.any(is_wrong) {
             let topics = self.visible.topics.iter().map(|it| &**it).filter(|it| it.partitions.iter().any(is_wrong));
             let fix = self.set("min.insync.replicas=2", topics);
@@ -151,13 +155,15 @@ impl Checklist<'_> {
     }
 
     fn racks(&self) -> Check {
-        let rack = |id| self.image.cluster.broker(id)?.rack.as_deref();
+        let cluster = &self.image.cluster;
+        let rack = |id| cluster.rack(id);
+        let racks_min = if cluster.has_witness() { 2 } else { 3 };
         let racks: BTreeSet<_> = self.sample.brokers.iter().map(|broker| rack(broker.id)).collect();
-        if racks.contains(&None) || racks.len() < self.sample.brokers.len().min(3) {
+        if racks.contains(&None) || racks.len() < self.sample.brokers.len().min(racks_min) {
             let fix = "Restart each broker with its own rack or zone:\n  broker.rack=ZONE";
             return failed("racks", "the brokers name too few racks, so replicas can fail together", fix);
         }
-        if self.sample.witness.as_ref().is_some_and(|witness| racks.contains(&rack(witness.id))) {
+        if cluster.witnesses().any(|id| racks.contains(&rack(id))) {
             let fix = "Move the witness to a third rack or zone, and restart it with:\n  broker.rack=ZONE";
             return failed("racks", "the witness shares the rack of a broker", fix);
         }
@@ -169,12 +175,33 @@ impl Checklist<'_> {
             let fix = format!("Move replicas:\n  {}", Command::new("rebalance", self.connection).flag("--execute"));
             return failed("racks", "replicas of a partition share a rack", &fix);
         }
+        if cluster.has_two_zones() { self.racks_of_voters() } else { passed("racks") }
+    }
+
+    /// The voters outside each zone must be a majority.
+    fn racks_of_voters(&self) -> Check {
+        let cluster = &self.image.cluster;
+        let voters = Vec::from_iter(self.sample.contact.quorum.controllers().iter().map(|voter| voter.id));
+        if voters.is_empty() {
+            return unknown("racks", "no active controller answers");
+        }
+        let separate = Vec::from_iter(voters.iter().copied().filter(|id| cluster.broker(*id).is_none()));
+        if !separate.is_empty() {
+            return unknown("racks", &on_nodes(SEPARATE, &separate));
+        }
+
+        for voter in &voters {
+            let in_rack = Vec::from_iter(voters.iter().copied().filter(|id| cluster.rack(*id) == cluster.rack(*voter)));
+            if 2 * in_rack.len() >= voters.len() {
+                let fix = "Keep one voter in each zone (docs/how-to/operate/cluster.md#remove-a-controller).";
+                return failed("racks", &on_nodes("the controllers have no majority without one zone", &in_rack), fix);
+            }
+        }
         passed("racks")
     }
 
     fn settings(&self, rule: &Rule) -> Check {
-        let nodes =
-            self.sample.nodes().filter(|it| rule.covers_all_nodes || self.image.cluster.witness() != Some(it.id));
+        let nodes = self.sample.nodes().filter(|it| rule.covers_all_nodes || !self.image.cluster.is_witness(it.id));
         let failing = nodes.filter(|it| it.condition.failed_checks.iter().any(|it| it == rule.name));
         match &failing.map(|node| node.id).collect::<Vec<_>>()[..] {
             [] if rule.covers_all_nodes => self.passed_if_all_nodes_report(rule.name),
@@ -247,7 +274,7 @@ impl Checklist<'_> {
         match &Vec::from_iter(separate)[..] {
             [] if voters.is_empty() => unknown(name, "no active controller answers"),
             [] => passed(name),
-            ids => unknown(name, &on_nodes("separate controllers do not report this, so check them by hand", ids)),
+            ids => unknown(name, &on_nodes(SEPARATE, ids)),
         }
     }
 

@@ -144,7 +144,7 @@ pub(super) fn of_cluster(broker: &Broker) -> Vec<Family> {
 fn offline_partition_count(image: &Image) -> usize {
     let inactive = image.cluster.brokers().map(|known| known.broker_id).filter(|id| !image.cluster.is_active(*id));
     let led_by = |id| image.topics.indexed(Index::Broker(id)).filter(move |(_, _, partition)| partition.leader == id);
-    image.topics.indexed(Index::Leaderless).chain(inactive.chain(image.cluster.witness()).flat_map(led_by)).count()
+    image.topics.indexed(Index::Leaderless).chain(inactive.chain(image.cluster.witnesses()).flat_map(led_by)).count()
 }
 
 /// Returns the state of this node in the metadata quorum.

@@ -243,9 +243,10 @@ fn of_logs(broker: &Broker, logs: &[Arc<Log>]) -> Vec<Family> {
 
 /// Whether a running witness would replace the next broker that leaves the ISR.
 fn has_spare_witness(image: &Image, led: &Partition) -> bool {
-    let known = || image.topics.by_id(led.topic_id)?.partition(led.log.id().partition);
-    let is_spare = |id| image.cluster.is_active(id) && known().is_some_and(|known| !known.isr.contains(&id));
-    led.in_sync_min == 2 && image.cluster.witness().is_some_and(is_spare)
+    let topic = image.topics.by_id(led.topic_id);
+    let Some(known) = topic.and_then(|topic| topic.partition(led.log.id().partition)) else { return false };
+    let is_spare = |id| image.cluster.is_active(id) && !known.isr.contains(&id);
+    led.in_sync_min == 2 && image.cluster.assigned_witness(known).is_some_and(is_spare)
 }
 
 fn is_at_minimum(image: &Image, led: &Partition) -> bool {

@@ -23,11 +23,11 @@ const STATES: [(&str, WitnessState); 5] = [
 /// Returns nothing if the cluster has no witness. The witness itself reports only its disk.
 pub(super) async fn of_cluster(broker: &Arc<Broker>) -> Vec<Family> {
     let roles = broker.node.config().node.roles;
-    if roles.witness || !roles.broker || broker.node.published().image.cluster.witness().is_none() {
+    if roles.witness || !roles.broker || !broker.node.published().image.cluster.has_witness() {
         return sampling::witness_disk(broker).into_iter().flat_map(of_disk).collect();
     }
     let Some(sample) = sampling::recent(broker, WAIT_MAX).await else { return Vec::new() };
-    sample.witness.iter().flat_map(|witness| of_sample(&sample, witness)).collect()
+    sample.worst_witness().into_iter().flat_map(|witness| of_sample(&sample, witness)).collect()
 }
 
 fn of_sample(sample: &Sample, witness: &Witness) -> impl Iterator<Item = Family> {

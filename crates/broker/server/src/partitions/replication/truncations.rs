@@ -260,7 +260,7 @@ async fn attempt(
 
 /// A witness has no history to copy. The metadata can change during the check of the leader.
 async fn can_copy_again(node: &Node, leader: i32, replica: &LocalReplica) -> bool {
-    let follows_witness = node.quorum.image().image.cluster.witness() == Some(leader);
+    let follows_witness = node.quorum.image().image.cluster.is_witness(leader);
     let has_source = !follows_witness && !replica.is_electable() && verify_leader(node, leader, replica).await.is_ok();
     has_source && !replica.is_electable()
 }

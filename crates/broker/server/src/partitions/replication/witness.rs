@@ -58,7 +58,7 @@ impl Witness {
 /// Returns the cause and the remedy if producers fail on this broker although the cluster has a witness.
 pub(super) fn outage(node: &Node, replicas: &[Arc<LocalReplica>]) -> Option<String> {
     let image = &node.published().image;
-    let witness = image.cluster.witness().filter(|id| *id != node.id)?;
+    let witness = image.cluster.witnesses().next().filter(|_| !node.is_witness())?;
 
     // Without a majority, the metadata shows neither absence.
     let session_ms = node.config().values().long(BROKER_SESSION_TIMEOUT_MS);
@@ -69,14 +69,16 @@ pub(super) fn outage(node: &Node, replicas: &[Arc<LocalReplica>]) -> Option<Stri
         ));
     }
 
-    let absent = replicas.iter().find_map(|replica| {
+    let (absent, witness) = replicas.iter().find_map(|replica| {
         let known = image
             .topics
             .by_id(replica.id.topic_id)?
             .partition(replica.id.partition)
-            .filter(|it| it.replicas.len() == 2)?;
-        let absent = known.replicas.iter().find(|id| !known.isr.contains(id))?;
-        (replica.check(Replica::check_produce) == Err(ErrorCode::NotEnoughReplicas)).then_some(absent)
+            .filter(|it| it.replicas.len() == 2 || image.cluster.has_two_zones())?;
+        let neighbors = image.cluster.neighbors(known, node.id);
+        let absent = known.replicas.iter().find(|id| !known.isr.contains(id) && !neighbors.contains(id))?;
+        let witness = image.cluster.assigned_witness(known)?;
+        (replica.check(Replica::check_produce) == Err(ErrorCode::NotEnoughReplicas)).then_some((absent, witness))
     })?;
 
     let (state, remedy) = if image.cluster.is_active(witness) {

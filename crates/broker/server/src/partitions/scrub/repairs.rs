@@ -181,7 +181,7 @@ impl Attempt<'_> {
     async fn ask_replicas(&self, repair: &mut Repair, offset: i64) -> Result<(), Obstacle> {
         let node = &self.scrubber.node;
         let isr = &self.known.isr;
-        let witness = node.quorum.image().image.cluster.witness().filter(|id| self.known.has_committed_records(*id));
+        let witness = node.quorum.image().image.cluster.witness_of(self.known);
         let mut others = Vec::from_iter(self.known.replicas.iter().copied().chain(witness).filter(|id| *id != node.id));
         others.sort_by_key(|id| !isr.contains(id));
 
@@ -247,7 +247,7 @@ impl Attempt<'_> {
         let needs = |what: &str| Err(format!("The replica must copy its whole log again, and needs {what}"));
         let cluster = &self.scrubber.node.quorum.image().image.cluster;
         let has_spare = isr.len() > self.partition.in_sync_min
-            || (isr.len() == 2 && cluster.witness().is_some_and(|id| cluster.is_active(id)));
+            || (isr.len() == 2 && cluster.assigned_witness(self.known).is_some_and(|id| cluster.is_active(id)));
         let sources =
             Vec::from_iter(self.known.brokers_in_sync().filter(|id| *id != own && [own, *id].contains(leader)));
         if sources.is_empty() || (*leader != own && isr.contains(&own) && !has_spare) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{Image, LeaderRecovery, Partition};
 
-use crate::brokers::shell::WITNESS;
+use crate::brokers::shell::{SECOND_WITNESS, WITNESS};
 
 pub type Checked = Result<(), &'static str>;
 
@@ -24,6 +24,8 @@ pub struct Truth {
     pub candidates_min: usize,
     pub min_isr: usize,
     pub allows_unclean: bool,
+    /// The two brokers that share a zone, if the cluster has zones.
+    pub neighbors: Option<[i32; 2]>,
     broker_epochs: BTreeMap<i32, i64>,
     previous: Partition,
     last_leader: i32,
@@ -36,6 +38,7 @@ impl Truth {
             candidates_min: 2,
             min_isr: 2,
             allows_unclean: false,
+            neighbors: None,
             broker_epochs: BTreeMap::new(),
             previous: partition.clone(),
             last_leader: partition.leader,
@@ -48,8 +51,12 @@ impl Truth {
         let min_isr = self.min_isr_of(partition);
         self.check_election(image, partition)?;
         self.check_replicas(partition)?;
-        self.check_witness(image, partition)?;
-        let has_min_isr = isr.len() >= min_isr && *isr != [WITNESS];
+        for witness in image.cluster.witnesses() {
+            self.check_witness(partition, witness)?;
+        }
+        let has_both_witnesses = [WITNESS, SECOND_WITNESS].iter().all(|id| partition.has_committed_records(*id));
+        require(!has_both_witnesses, "two witnesses share the records of a partition")?;
+        let has_min_isr = self.copies(isr) >= min_isr && partition.brokers_in_sync().next().is_some();
         if has_min_isr {
             self.candidates_min = min_isr;
         }
@@ -63,24 +70,33 @@ impl Truth {
         require(has_leader || (*leader == -1 && !has_candidate), "the leader is not an available candidate")
     }
 
+    pub fn copies(&self, ids: &[i32]) -> usize {
+        let is_one_zone = self.neighbors.is_some_and(|zone| ids.iter().all(|id| zone.contains(id)));
+        if is_one_zone { ids.len().min(1) } else { ids.len() }
+    }
+
+    fn has_two_copies(&self, partition: &Partition) -> bool {
+        self.copies(&Vec::from_iter(partition.brokers_in_sync())) > 1
+    }
+
     pub fn min_isr_of(&self, partition: &Partition) -> usize {
         self.min_isr.min(partition.replicas.len())
     }
 
     /// Rules 1 to 3 of the witness. It discards its log in a leader epoch that begins without it.
-    fn check_witness(&mut self, image: &Image, partition: &Partition) -> Checked {
+    fn check_witness(&mut self, partition: &Partition, witness: i32) -> Checked {
         let is_new_epoch = partition.leader_epoch != self.previous.leader_epoch;
-        let is_electable = partition.has_committed_records(WITNESS);
+        let is_electable = partition.has_committed_records(witness);
         if is_new_epoch && !is_electable {
-            self.complete.remove(&WITNESS);
+            self.complete.remove(&witness);
         }
-        if image.cluster.witness().is_some() && partition.brokers_in_sync().count() > 1 {
-            let has_epoch = is_new_epoch || self.previous.brokers_in_sync().count() > 1;
+        if self.has_two_copies(partition) {
+            let has_epoch = is_new_epoch || self.has_two_copies(&self.previous);
             require(has_epoch && !is_electable, "two brokers in sync do not release the witness")?;
         }
-        let may_lead = partition.isr == [WITNESS] && self.previous.has_committed_records(WITNESS);
-        require(partition.leader != WITNESS || may_lead, "the witness leads uncleanly, or in place of a broker")?;
-        require(!partition.last_known_elr.contains(&WITNESS), "the witness is the last leader")
+        let may_lead = partition.isr == [witness] && self.previous.has_committed_records(witness);
+        require(partition.leader != witness || may_lead, "the witness leads uncleanly, or in place of a broker")?;
+        require(!partition.last_known_elr.contains(&witness), "the witness is the last leader")
     }
 
     /// A broker deletes the log of a removed replica.
@@ -107,7 +123,8 @@ impl Truth {
         // The proposal that completes a reassignment can add the new leader to the ISR.
         let has_joined = self.previous.removing_replicas.contains(&self.previous.leader)
             && partition.replicas == self.previous.target_replicas();
-        let follows_witness = self.previous.leader == WITNESS && partition.leader_recovery == LeaderRecovery::Recovered;
+        let follows_witness =
+            image.cluster.is_witness(self.previous.leader) && partition.leader_recovery == LeaderRecovery::Recovered;
         if is_new && !has_joined && !follows_witness && !self.previous.has_committed_records(partition.leader) {
             let is_last_resort = self.candidates_min == 0 && partition.leader == self.last_leader;
             require(self.allows_unclean || is_last_resort, "an unclean election was not allowed")?;

@@ -10,3 +10,4 @@ mod shell;
 mod takeover;
 mod witness;
 mod work;
+mod zones;

@@ -1,5 +1,5 @@
 //! Random schedules of three brokers: crashes, lost responses, late proposals, failed directories, reassignments, new
-//! settings and new controllers. Odd seeds also have a witness.
+//! settings and new controllers. Odd seeds also have a witness. Every second of these has two zones and two witnesses.
 //!
 //! `SEED` is the first seed, and `CONTROLLER_SCHEDULES` is the number of schedules.
 
@@ -7,13 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use controller::{BrokerState, Lifecycle};
 use host::sim::seeds;
+use protocol::ErrorCode;
 use protocol::messages::{AlterPartitionRequest, MetadataRecord};
 
 use crate::brokers::invariants::*;
 use crate::brokers::lifecycle::{exchange, running};
-use crate::brokers::shell::{Shell, WITNESS, directory, registration};
+use crate::brokers::shell::{SECOND_WITNESS, Shell, WITNESS, directory, registration};
 
 const REPLICAS: [i32; 3] = [2, 3, 1];
+const NEIGHBORS: [i32; 2] = [2, 3];
 const STEPS: usize = 400;
 
 /// A deliberate mistake, which the invariants must detect.
@@ -52,6 +54,10 @@ impl World {
             ("leader.imbalance.check.interval.seconds", "5"),
             ("unclean.leader.election.interval.ms", "5000"),
         ]);
+        let has_zones = seed % 4 == 3;
+        if has_zones {
+            shell.racks = [(1, "a"), (2, "b"), (3, "b"), (WITNESS, "c"), (SECOND_WITNESS, "c")].into();
+        }
         let start = |id| {
             (
                 id,
@@ -62,7 +68,8 @@ impl World {
                 },
             )
         };
-        let processes = REPLICAS.into_iter().chain((seed % 2 == 1).then_some(WITNESS)).map(start).collect();
+        let witnesses = (seed % 2 == 1).then_some(WITNESS).into_iter().chain(has_zones.then_some(SECOND_WITNESS));
+        let processes = REPLICAS.into_iter().chain(witnesses).map(start).collect();
         shell.create(&[&REPLICAS]);
         for id in REPLICAS {
             shell.assign(id);
@@ -74,7 +81,9 @@ impl World {
             }
             _ => shell.loses,
         };
-        World { truth: Truth::new(shell.partition(0)), shell, processes, proposal: None, mistake, random: seed }
+        let mut truth = Truth::new(shell.partition(0));
+        truth.neighbors = has_zones.then_some(NEIGHBORS);
+        World { truth, shell, processes, proposal: None, mistake, random: seed }
     }
 
     /// SplitMix64.
@@ -85,7 +94,7 @@ impl World {
     }
 
     fn nodes(&self) -> Vec<i32> {
-        REPLICAS.into_iter().chain(self.shell.image().cluster.witness()).collect()
+        REPLICAS.into_iter().chain(self.shell.image().cluster.witnesses()).collect()
     }
 
     fn process(&mut self, id: i32) -> &mut Process {
@@ -114,9 +123,10 @@ impl World {
             115..135 => drop(self.shell.tick()),
             135..155 => {
                 // The witness joins only if all other followers lag.
-                let isr = match choice < 3 && nodes.contains(&WITNESS) {
-                    true => vec![self.shell.partition(0).leader, WITNESS],
-                    false => nodes.into_iter().filter(|_| self.below(4) > 0).collect(),
+                let witness = self.shell.image().cluster.assigned_witness(self.shell.partition(0));
+                let isr = match witness.filter(|_| choice < 3) {
+                    Some(witness) => vec![self.shell.partition(0).leader, witness],
+                    None => nodes.into_iter().filter(|_| self.below(4) > 0).collect(),
                 };
                 self.propose(isr);
             }
@@ -185,8 +195,9 @@ impl World {
     /// The target has two or three replicas, because a single replica keeps its leadership after it has lost records.
     fn reassign(&mut self, first: i32, choice: i64) {
         let target: Vec<i32> = (0..2 + i32::from(choice < 2)).map(|step| (first + step) % 3 + 1).collect();
-        self.shell.reassign(&[Some(&target)]);
-        assert!(self.mistake.is_some() || self.shell.partition(0).target_replicas() == target);
+        let is_accepted = self.shell.reassign(&[Some(&target)]) == ErrorCode::None;
+        assert_eq!(is_accepted, self.truth.copies(&target) > 1);
+        assert!(self.mistake.is_some() || !is_accepted || self.shell.partition(0).target_replicas() == target);
     }
 
     fn set_min_isr(&mut self, min_isr: usize) {
@@ -211,7 +222,7 @@ impl World {
         if self.proposal.is_some() || !self.replicates(self.shell.partition(0).leader) {
             return;
         }
-        isr.retain(|id| self.replicates(*id) && (*id == WITNESS || self.shell.partition(0).replicas.contains(id)));
+        isr.retain(|id| self.replicates(*id) && self.shell.image().cluster.is_assigned(self.shell.partition(0), *id));
         self.truth.complete.extend(&isr);
         let request = self.proposal.insert(self.shell.proposal(0, &isr));
         if self.mistake == Some(Mistake::OmitBrokerEpochs) {
@@ -235,7 +246,8 @@ impl World {
         let proposed = current.flat_map(|proposal| &proposal.new_isr_with_epochs).map(|member| member.broker_id);
         let members: BTreeSet<i32> = proposed.chain(partition.isr.iter().copied()).collect();
         let min_isr = self.truth.min_isr.min(partition.replicas.len() - partition.incomplete_new_replicas());
-        let is_enough = partition.isr.len() >= min_isr || self.mistake == Some(Mistake::CommitBelowMinIsr);
+        let is_enough =
+            self.truth.copies(&partition.isr) >= min_isr || self.mistake == Some(Mistake::CommitBelowMinIsr);
         if is_enough && partition.leading_broker().is_some() && members.iter().all(|id| self.replicates(*id)) {
             self.truth.complete = members;
         }

@@ -1,5 +1,7 @@
 //! The shell of an active controller, with a log that commits at once and a clock that the test moves.
 
+use std::collections::BTreeMap;
+
 use controller::*;
 use metadata::{Image, Partition, ResourceType};
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
@@ -12,14 +14,17 @@ use protocol::{ErrorCode, Listener, Uuid};
 
 use crate::support::TestCluster;
 
-/// The node with this id registers as a witness.
+/// The nodes with these ids register as witnesses.
 pub const WITNESS: i32 = 40;
+pub const SECOND_WITNESS: i32 = 41;
 
 pub struct Shell {
     pub cluster: TestCluster,
     pub active: ActiveController,
     pub uptime_ms: i64,
     pub next_offset: i64,
+    /// The `broker.rack` with which each node registers.
+    pub racks: BTreeMap<i32, &'static str>,
     /// The log loses the records for which this function returns true.
     pub loses: fn(&MetadataRecord) -> bool,
 }
@@ -28,7 +33,7 @@ impl Shell {
     pub fn new(settings: &[(&str, &str)]) -> Shell {
         let mut cluster = TestCluster::new(0, settings);
         let active = cluster.run(|context| Decision::unchanged(ActiveController::new(context, "ours", 0)));
-        Shell { cluster, active, uptime_ms: 0, next_offset: 10, loses: |_| false }
+        Shell { cluster, active, uptime_ms: 0, next_offset: 10, racks: BTreeMap::new(), loses: |_| false }
     }
 
     pub fn image(&self) -> &Image {
@@ -62,6 +67,8 @@ impl Shell {
     }
 
     pub fn register(&mut self, request: &BrokerRegistrationRequest) -> BrokerRegistrationResponse {
+        let rack = self.racks.get(&request.broker_id).map(ToString::to_string).or_else(|| request.rack.clone());
+        let request = &BrokerRegistrationRequest { rack, ..request.clone() };
         // The static voters do not include a witness.
         let witness_feature = request.features.iter().find(|feature| feature.name == metadata::WITNESS_VERSION);
         let kraft_version = witness_feature.map_or(0, |feature| feature.min_supported_version);
@@ -167,7 +174,7 @@ pub fn registration(broker_id: i32, incarnation: u64, previous_broker_epoch: i64
         broker_id,
         cluster_id: "ours".into(),
         incarnation_id: Uuid(u128::from(incarnation).to_be_bytes()),
-        features: metadata::registered_features(broker_id == WITNESS).map(feature).collect(),
+        features: metadata::registered_features([WITNESS, SECOND_WITNESS].contains(&broker_id)).map(feature).collect(),
         log_dirs: vec![directory(broker_id, 0), directory(broker_id, 1)],
         previous_broker_epoch,
         ..Default::default()

@@ -30,7 +30,7 @@ fn witnessing(fenced: &[i32]) -> Shell {
 }
 
 #[track_caller]
-fn expect(shell: &Shell, leader: i32, isr: &[i32], elr: &[i32]) {
+pub(super) fn expect(shell: &Shell, leader: i32, isr: &[i32], elr: &[i32]) {
     assert_eq!(super::bad_machines::state(shell), (leader, isr, elr));
 }
 
@@ -38,22 +38,22 @@ fn send(shell: &mut Shell, request: &AlterPartitionRequest) -> ErrorCode {
     shell.run(|_, context, _| alter_partition(context, request)).topics[0].partitions[0].error_code.into()
 }
 
-fn propose(shell: &mut Shell, isr: &[i32]) -> ErrorCode {
+pub(super) fn propose(shell: &mut Shell, isr: &[i32]) -> ErrorCode {
     send(shell, &shell.proposal(0, isr))
 }
 
-fn withdraw(shell: &mut Shell, broker_id: i32) -> bool {
+pub(super) fn withdraw(shell: &mut Shell, broker_id: i32) -> bool {
     let Some(proposal) = withdrawal(broker_id, 0, shell.partition(0)) else { return false };
     let topics = vec![alter_partition_request::TopicData { topic_id: shell.topic().id, partitions: vec![proposal] }];
     send(shell, &AlterPartitionRequest { broker_id, broker_epoch: shell.epoch(broker_id), topics }) == ErrorCode::None
 }
 
-fn restart(shell: &mut Shell, id: i32, is_clean: bool) {
+pub(super) fn restart(shell: &mut Shell, id: i32, is_clean: bool) {
     shell.active.broker_died(id);
     start(shell, id, is_clean);
 }
 
-fn unregister(shell: &mut Shell, broker_id: i32) -> bool {
+pub(super) fn unregister(shell: &mut Shell, broker_id: i32) -> bool {
     shell.run(|_, context, _| unregister_broker(context, &UnregisterBrokerRequest { broker_id })).error_code == 0
 }
 
@@ -227,8 +227,7 @@ fn refusal(shell: &mut Shell, request: &BrokerRegistrationRequest) -> String {
 }
 
 #[test]
-fn a_second_witness_and_a_node_that_has_changed_its_kind_are_refused() {
-    assert!(refusal(&mut idle(), &like(W, 5)).contains("is already the witness"));
+fn a_node_that_has_changed_its_kind_is_refused() {
     assert!(refusal(&mut idle(), &like(1, W)).contains("is the witness of this cluster"));
     let mut shell = cluster(&[&[1, 2]], &[]);
     assert!(refusal(&mut shell, &like(W, 3)).contains("is a broker"));
@@ -277,7 +276,7 @@ fn the_witness_can_become_a_broker_only_when_no_partition_needs_it() {
     assert_eq!(shell.image().features.level(WITNESS_VERSION), 1);
     assert!(unregister(&mut shell, W));
     assert_eq!(refusal(&mut shell, &like(1, W)), "");
-    assert_eq!((shell.image().cluster.witness(), shell.image().features.level(WITNESS_VERSION)), (None, 0));
+    assert_eq!((shell.image().cluster.has_witness(), shell.image().features.level(WITNESS_VERSION)), (false, 0));
 }
 
 /// Apache Kafka's controller has moved the partition from broker 3 to the brokers 1 and 2, and has left broker 3 in the

@@ -230,6 +230,7 @@ impl Cluster {
                     replicas: *brokers.end() as u16,
                     in_sync: in_sync.iter().filter(|id| brokers.contains(id)).count() as u16,
                     witness: (self.has_witness && !is_loose).then_some(role),
+                    witness_id: self.has_witness.then_some(3),
                     is_lost: in_sync.is_empty(),
                 });
             }
@@ -240,7 +241,7 @@ impl Cluster {
             brokers,
             topics: self.topics.iter().map(topic).collect(),
             contact: self.contact.clone(),
-            witness: self.has_witness.then_some(3),
+            witnesses: Vec::from_iter(self.has_witness.then_some(3)),
             is_taken_over: self.is_taken_over,
             replicas_min: self.replicas_min,
             dead_letters: DeadLetterRules { prefix: "dead.".to_owned(), needs_upgrade: false },

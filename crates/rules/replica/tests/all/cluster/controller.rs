@@ -24,6 +24,7 @@ impl Controller {
             elr: Vec::new(),
             incomplete_new_replicas: 0,
             witness,
+            neighbors: Vec::new(),
         };
         Controller { partition, min_insync_replicas, last_broker_epoch: i64::from(replicas) }
     }

@@ -149,6 +149,16 @@ fn a_slow_follower_leaves_and_returns_after_a_probation_that_doubles() {
 }
 
 #[test]
+fn a_slow_follower_stays_if_no_other_one_is_outside_the_zone_of_the_leader() {
+    for (neighbor, in_sync) in [(2, &[1, 2, 3][..]), (3, &[1, 2])] {
+        let mut load = Load::new(&[1, 2, 3]);
+        load.state.neighbors = vec![neighbor];
+        load.leader.role_changed(now(0, 10), &load.state);
+        assert_eq!(load.run(30, 1, SLOW).state.isr, in_sync);
+    }
+}
+
+#[test]
 fn a_slow_follower_is_found_if_the_quick_one_confirms_before_the_flush_of_the_leader() {
     let mut leader = leader(&[1, 2, 3]);
     for end in 11..30 {

@@ -40,6 +40,7 @@ fn partition(isr: &[i32]) -> PartitionState {
         elr: Vec::new(),
         incomplete_new_replicas: 0,
         witness: None,
+        neighbors: Vec::new(),
     }
 }
 

@@ -24,6 +24,31 @@ fn fetch_at(id: i32, log_start: i64, offset: i64, last_fetched_epoch: Option<i32
     FollowerFetch { position: FetchPosition { leader_epoch: 5, offset, last_fetched_epoch, log_start }, ..fetch(id, 0) }
 }
 
+/// Broker 2 is in the zone of the leader, and broker 4 in the other zone.
+fn in_two_zones(isr: &[i32]) -> PartitionState {
+    PartitionState { replicas: [1, 2, 4, 3].map(broker).to_vec(), neighbors: vec![2], ..witnessed(isr, &[]) }
+}
+
+#[test]
+fn two_brokers_of_one_zone_commit_only_with_the_witness() {
+    let mut leader = node(1, &in_two_zones(&[1, 2]));
+    fetched(&mut leader, now(1, 10), fetch(2, 10)).unwrap();
+    leader.tick(now(2_000, 10));
+    assert_eq!(effects(&mut leader), []);
+    assert_eq!(leader.check_produce(), Err(ErrorCode::NotEnoughReplicas));
+    assert_eq!(leader.is_committed(5, 10), Err(ErrorCode::NotEnoughReplicasAfterAppend));
+
+    fetched(&mut leader, now(2_001, 10), fetch(3, 10)).unwrap();
+    let (request, members) = proposal(&mut leader);
+    assert_eq!(members, [1, 2, 3]);
+    leader.isr_answered(now(2_002, 10), request, accepted(&members));
+    assert_eq!(leader.is_committed(5, 10), Ok(true));
+
+    effects(&mut leader);
+    fetched(&mut leader, now(2_003, 10), fetch(4, 10)).unwrap();
+    assert_eq!(proposal(&mut leader).1, [1, 2, 4]);
+}
+
 /// Rule 4
 #[test]
 fn the_witness_begins_only_with_one_broker_in_sync_and_a_minimum_of_two() {
