@@ -52,7 +52,7 @@ def test_yeoul_plan_prices_replaces_the_prices(tmp_path):
     file.write_text(
         re.sub(r"(?m)^network.between-zones.*\n", "", plan("--print-prices")).replace("hour\t75\t", "hour\t0\t")
     )
-    assert totals(*words, file) == [None, None, 1047, None, None, 1447], plan(*words, file)
+    assert totals(*words, file) == [None, None, None, 1047, None, None, 1447], plan(*words, file)
 
     output = plan(*words, file)
     assert "The lowest known total" in output
@@ -69,6 +69,7 @@ def test_yeoul_plan_prices_replaces_the_prices(tmp_path):
         ("--read", "-1M"),
         ("--retention", "0h"),
         ("--zones", 0),
+        ("--outage", "0h"),
         ("--replicas", -1),
         ("--peak", "nan"),
         ("--local-retention", "8d"),
@@ -125,13 +126,13 @@ def test_yeoul_plan_measures_a_cluster(broker):
 def test_plan_draws_each_choice_and_agrees_with_yeoul_plan(broker):
     browser = Browser(broker)
     answer = browser.submit(browser.get("/plan"), "Compare costs", retention="72").says(
-        "3 zones (tiered)", "assumption"
+        "3 zones (tiered)", "2 zones + witness", "the older records have only one", "assumption"
     )
     browser.submit(answer, "Compare costs", write="100", read="200").says("A managed service is cheaper, by $2,539")
     command = shlex.split(answer.page.one("div", **{"class": "code"}).one("code").text)
     shown = [row[-1] for row in answer.page.one("table", id="choices").rows()]
     assert shown == [f"${total:,}" for total in totals(*command[2:])], shown
-    assert len(answer.page.one("svg", role="img").all("polyline")) == 6, "each choice has a curve"
+    assert len(answer.page.one("svg", role="img").all("polyline")) == 7, "each choice has a curve"
 
     daily = browser.submit(
         answer, "Compare costs", **{"events-per-day": "86400000", "event-size": "2048", "local-retention": "2"}
@@ -147,7 +148,7 @@ def test_plan_draws_each_choice_and_agrees_with_yeoul_plan(broker):
     assert "events a day are" not in browser.submit(daily, "Compare costs", write="5").text
 
     seoul = browser.submit(answer, "Compare costs", region="ap-northeast-2").says("Amazon MSK Express has no total")
-    assert len(seoul.page.one("svg", role="img").all("polyline")) == 5, "a choice without a total has no curve"
+    assert len(seoul.page.one("svg", role="img").all("polyline")) == 6, "a choice without a total has no curve"
 
     browser.submit(answer, "Compare costs", replicas="1").says(
         "fewer than 3 replicas", "survives the loss of a zone: Amazon MSK Express"

@@ -59,6 +59,7 @@ impl<'a> Plan<'a> {
         let choices = [
             Choice::Cloud,
             Choice::CloudTiered,
+            Choice::CloudWitnesses,
             Choice::CloudOneZone,
             Choice::MskStandard,
             Choice::MskExpress,
@@ -66,6 +67,7 @@ impl<'a> Plan<'a> {
         ];
         let distinct = choices.into_iter().filter(|choice| match choice {
             Choice::CloudTiered => workload.local_retention_hours.is_none(),
+            Choice::CloudWitnesses => workload.replicas >= 3 && workload.zones >= 3,
             Choice::CloudOneZone => workload.zones > 1,
             _ => true,
         });

@@ -38,6 +38,8 @@ pub enum Choice {
     MskExpress,
     /// Yeoul on bought servers at one site, without a tier.
     OwnServers,
+    /// Yeoul on AWS with a tier: a replica in each of two zones, and witnesses in a third.
+    CloudWitnesses,
 }
 
 /// A group of charges.
@@ -84,7 +86,7 @@ pub struct Estimate<'a> {
     pub size: Size,
     /// The disks of all brokers. MSK Express has none.
     pub disk_gib: f64,
-    /// Its witness, unless it needs none or no single machine is fast enough.
+    /// Its witnesses, unless it needs none or no machines are large enough.
     pub witness: Option<Witness>,
     /// Its bill.
     pub charges: Vec<Charge<'a>>,
@@ -97,6 +99,7 @@ impl Choice {
         match self {
             Choice::Cloud => "cloud",
             Choice::CloudTiered => "cloud-tiered",
+            Choice::CloudWitnesses => "cloud-witnesses",
             Choice::CloudOneZone => "cloud-one-zone",
             Choice::MskStandard => "msk-standard",
             Choice::MskExpress => "msk-express",
@@ -114,6 +117,7 @@ impl Choice {
         let (build, workload): (Build<'a>, _) = match self {
             Choice::Cloud => (cloud, *workload),
             Choice::CloudTiered => (cloud, workload.tiered()),
+            Choice::CloudWitnesses => (cloud, Workload { zones: 3, replicas: 2, ..workload.tiered() }),
             Choice::CloudOneZone => (cloud, Workload { zones: 1, ..*workload }),
             Choice::MskStandard => (msk_standard, Workload { zones: 3, replicas: 3, ..*workload }),
             Choice::MskExpress => {
@@ -174,11 +178,12 @@ impl<'a> Estimate<'a> {
     }
 
     fn rent_witness(self) -> Estimate<'a> {
-        let Some(witness) = witness(&self.workload, &CLOUD_MACHINES) else { return self };
+        let Some(witness) = witness(&self.workload, self.size, &CLOUD_MACHINES) else { return self };
+        let count = witness.count as f64;
         Estimate { witness: Some(witness), ..self }
-            .charge(Part::Machines, AWS, &format!("vm.{}", witness.machine), MONTH_HOURS)
-            .charge(Part::Storage, AWS, "disk.gp3", witness.disk_gib)
-            .charge(Part::Storage, AWS, "disk.gp3.throughput-above-125", witness.disk_writes - GP3_INCLUDED)
+            .charge(Part::Machines, AWS, &format!("vm.{}", witness.machine), count * MONTH_HOURS)
+            .charge(Part::Storage, AWS, "disk.gp3", count * witness.disk_gib)
+            .charge(Part::Storage, AWS, "disk.gp3.throughput-above-125", count * (witness.disk_writes - GP3_INCLUDED))
     }
 
     fn cloud_traffic(self, between_zones: f64) -> Estimate<'a> {
@@ -188,8 +193,8 @@ impl<'a> Estimate<'a> {
     }
 }
 
-fn witness(workload: &Workload, machines: &[Machine]) -> Option<Witness> {
-    Witness::of(workload, machines).map(|it| Witness { disk_gib: it.disk_gib.max(DISK_GIB_MIN), ..it })
+fn witness(workload: &Workload, size: Size, machines: &[Machine]) -> Option<Witness> {
+    Witness::of(workload, size.brokers, machines).map(|it| Witness { disk_gib: it.disk_gib.max(DISK_GIB_MIN), ..it })
 }
 
 fn disk_gib(workload: &Workload, size: Size, fill: f64) -> f64 {
@@ -241,10 +246,10 @@ fn msk_express<'a>(choice: Choice, workload: Workload, machine: &Machine, market
 fn own_servers<'a>(workload: &Workload, market: Market<'a>) -> Estimate<'a> {
     let workload = Workload { zones: 1, local_retention_hours: None, ..*workload };
     let size = SERVER.for_yeoul(&workload);
-    let witness = witness(&workload, &[SERVER]);
+    let witness = witness(&workload, size, &[SERVER]);
     let disk_gib = disk_gib(&workload, size, DISK_FILL);
-    let servers = size.brokers as f64 + f64::from(witness.is_some());
-    let bought_gib = disk_gib + witness.map_or(0.0, |it| it.disk_gib);
+    let servers = (size.brokers + witness.map_or(0, |it| it.count)) as f64;
+    let bought_gib = disk_gib + witness.map_or(0.0, |it| it.count as f64 * it.disk_gib);
     let remote = if workload.has_remote_clients { workload.write.max(workload.read) * workload.peak } else { 0.0 };
 
     Estimate { witness, ..Estimate::new(Choice::OwnServers, workload, size, disk_gib, market) }

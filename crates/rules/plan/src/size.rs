@@ -9,9 +9,6 @@ pub(crate) const DISK_FILL: f64 = 0.7;
 /// The same for MSK Standard. The rules for Amazon MSK are those of AWS's `msk_sizing.py`.
 pub(crate) const MSK_DISK_FILL: f64 = 0.5;
 
-/// The absence of a broker that the disk of a witness covers.
-const WITNESS_HOURS: f64 = 24.0;
-
 /// The sustained limits of a machine. Rates are MiB/s.
 #[derive(Clone, Copy)]
 pub(crate) struct Machine {
@@ -79,25 +76,36 @@ pub struct Size {
     pub load: f64,
 }
 
-/// The witness of a cluster with two replicas.
+/// The witnesses of a cluster with two replicas.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Witness {
-    /// The type of its machine.
+    /// The type of their machines.
     pub machine: &'static str,
-    /// Its disk.
+    /// Their number.
+    pub count: u64,
+    /// The disk of each.
     pub disk_gib: f64,
-    /// The MiB/s that it writes at the peak while a zone is away.
+    /// The MiB/s that the busiest one writes at the peak while a zone is away.
     pub disk_writes: f64,
 }
 
 impl Witness {
-    /// Chooses the first machine that can store one copy of all new records. `None` if no machine can, or if the
-    /// cluster needs no witness.
-    pub(crate) fn of(workload: &Workload, machines: &[Machine]) -> Option<Witness> {
-        let disk_writes = Workload { replicas: 1, ..*workload }.demand().disk_writes;
-        let disk_gib = gib(workload.write, WITNESS_HOURS.min(workload.retention_hours)) / DISK_FILL;
-        let machine = machines.iter().find(|it| it.disk >= disk_writes && it.disk_gib_max >= disk_gib)?.name;
-        workload.has_witness().then_some(Witness { machine, disk_gib, disk_writes })
+    /// Chooses the fewest witnesses that can store one copy of all new records, on the first sufficient machine.
+    /// `None` if not even a witness for each broker can, or if the cluster needs no witness.
+    pub(crate) fn of(workload: &Workload, brokers: u64, machines: &[Machine]) -> Option<Witness> {
+        if !workload.has_witness() {
+            return None;
+        }
+
+        let all_writes = Workload { replicas: 1, ..*workload }.demand().disk_writes;
+        let all_gib = gib(workload.write, workload.outage_hours.min(workload.retention_hours)) / DISK_FILL;
+        (1..=brokers).find_map(|count| {
+            // A witness takes all partitions of a preferred leader.
+            let share = brokers.div_ceil(count) as f64 / brokers as f64;
+            let (disk_writes, disk_gib) = (all_writes * share, all_gib * share);
+            let machine = machines.iter().find(|it| it.disk >= disk_writes && it.disk_gib_max >= disk_gib)?.name;
+            Some(Witness { machine, count, disk_gib, disk_writes })
+        })
     }
 }
 

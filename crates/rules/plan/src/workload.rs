@@ -42,6 +42,8 @@ pub struct Workload {
     pub replicas: u32,
     /// The availability zones in the cloud.
     pub zones: u32,
+    /// The absence of a zone or a broker, including its catch-up, that the disks of the witnesses cover.
+    pub outage_hours: f64,
     /// The partitions of all topics, without their replicas.
     pub partitions: u32,
     /// Whether clients and brokers use TLS.
@@ -50,6 +52,8 @@ pub struct Workload {
     pub has_small_batches: bool,
     /// Whether consumers read from a replica in their own zone (KIP-392).
     pub reads_from_followers: bool,
+    /// Whether producers choose a leader in their own zone. That needs records without keys.
+    pub writes_to_own_zone: bool,
     /// Whether the clients run outside the cloud's region or the own site.
     pub has_remote_clients: bool,
 }
@@ -105,10 +109,12 @@ impl Workload {
             local_retention_hours: None,
             replicas: 3,
             zones: 3,
+            outage_hours: 24.0,
             partitions: 100,
             has_tls: false,
             has_small_batches: false,
             reads_from_followers: true,
+            writes_to_own_zone: false,
             has_remote_clients: false,
         }
     }
@@ -134,6 +140,7 @@ impl Workload {
             ("local-retention", self.disk_hours(), 0.01, self.retention_hours, "h"),
             ("replicas", self.replicas.into(), 1.0, 9.0, ""),
             ("zones", self.zones.into(), 1.0, 6.0, ""),
+            ("outage", self.outage_hours, 0.01, 8760.0, "h"),
             ("partitions", self.partitions.into(), 1.0, 1_000_000.0, ""),
         ];
         let wrong = ranges.into_iter().find(|(_, value, min, max, _)| !(min..=max).contains(&value));
@@ -148,7 +155,7 @@ impl Workload {
         self.replicas == 2
     }
 
-    /// Returns the zones with brokers and clients. From three zones on, the witness has its own.
+    /// Returns the zones with brokers and clients. From three zones on, the witnesses have their own.
     pub fn broker_zones(&self) -> u32 {
         self.zones - u32::from(self.has_witness() && self.zones >= 3)
     }
@@ -208,7 +215,8 @@ impl Workload {
     /// Returns the part of [`Workload::zone_traffic`] from producers and to consumers.
     pub(crate) fn client_zone_traffic(&self) -> f64 {
         let has_near_replica = self.reads_from_followers && self.replicas >= self.broker_zones();
-        let clients = self.write + if has_near_replica { 0.0 } else { self.read };
+        let writes = if self.writes_to_own_zone { 0.0 } else { self.write };
+        let clients = writes + if has_near_replica { 0.0 } else { self.read };
         if self.has_remote_clients { 0.0 } else { clients * (1.0 - 1.0 / f64::from(self.broker_zones())) }
     }
 }

@@ -94,10 +94,10 @@ fn msk_follows_aws_also_with_many_readers_many_partitions_and_a_tier() {
 fn a_cheapest_choice_in_one_building_comes_with_the_cheapest_that_survives_a_zone() {
     let prices = Prices::built_in();
     let safer = |workload| plan(workload, &prices).cheapest_safer().map(|estimate| estimate.choice);
-    assert_eq!(safer(three_days(1.0)), Some(Choice::CloudTiered));
-    assert_eq!(safer(three_days(100.0)), Some(Choice::MskExpress));
+    assert_eq!(safer(three_days(1.0)), Some(Choice::CloudWitnesses));
+    assert_eq!(safer(three_days(100.0)), Some(Choice::CloudWitnesses));
     assert_eq!(safer(Workload { replicas: 1, ..three_days(1.0) }), Some(Choice::MskStandard));
-    assert_eq!(safer(Workload::new(10.0)), None, "MSK Express is the cheapest of all");
+    assert_eq!(safer(Workload::new(10.0)), None, "the witnesses are the cheapest of all");
 }
 
 /// The measurements are those of `bench/README.md`: CPU seconds for each GB, and bytes on the disk for each byte.
@@ -140,9 +140,9 @@ fn small_batches_at_a_steady_rate_are_within_30_percent_of_the_benchmark() {
 fn the_totals_of_three_rates_are_stable() {
     let prices = Prices::built_in();
     let at = |write| totals(&plan(three_days(write), &prices)).into_iter().flatten().collect::<Vec<_>>();
-    assert_eq!(at(1.0), [402.0, 358.0, 265.0, 633.0, 979.0, 2590.0]);
-    assert_eq!(at(10.0), [2415.0, 1737.0, 1047.0, 2754.0, 1745.0, 2647.0]);
-    assert_eq!(at(100.0), [23_260.0, 16_420.0, 9572.0, 23_524.0, 13_881.0, 3224.0]);
+    assert_eq!(at(1.0), [402.0, 358.0, 306.0, 265.0, 633.0, 979.0, 2590.0]);
+    assert_eq!(at(10.0), [2415.0, 1737.0, 1211.0, 1047.0, 2754.0, 1745.0, 2647.0]);
+    assert_eq!(at(100.0), [23_260.0, 16_420.0, 11_396.0, 9572.0, 23_524.0, 13_881.0, 3224.0]);
     let tiered = Workload { replicas: 2, zones: 2, local_retention_hours: Some(6.0), ..three_days(100.0) };
     let brokers = 9740.0;
     let witness = 1300.0;
@@ -228,7 +228,7 @@ fn traffic_matters_most_in_three_zones_and_staff_at_an_own_site() {
     let plan = plan(three_days(10.0), &prices);
     let names = |at: usize| plan.sensitivities(&plan.estimates[at]).into_iter().map(|it| it.name).collect::<Vec<_>>();
     assert_eq!(names(0), ["write", "network.between-zones", "retention"]);
-    assert_eq!(names(5), ["staff", "server", "uplink"]);
+    assert_eq!(names(6), ["staff", "server", "uplink"]);
 }
 
 #[test]
@@ -236,7 +236,7 @@ fn a_missing_price_removes_only_the_totals_that_need_it() {
     let others: Vec<_> = BUILT_IN_PRICES.lines().filter(|line| !line.starts_with("network.between-zones")).collect();
     let prices = Prices::parse(&others.join("\n")).unwrap();
     let plan = plan(three_days(10.0), &prices);
-    assert_eq!(totals(&plan), [None, None, Some(1047.0), None, None, Some(2647.0)]);
+    assert_eq!(totals(&plan), [None, None, None, Some(1047.0), None, None, Some(2647.0)]);
     assert_eq!(plan.estimates[0].missing(), ["network.between-zones"]);
     assert_eq!(plan.break_evens().len(), 1);
 }
@@ -245,7 +245,10 @@ fn a_missing_price_removes_only_the_totals_that_need_it() {
 fn seoul_has_all_totals_except_that_of_msk_express() {
     let prices = Prices::built_in();
     let plan = Plan::new(three_days(10.0), prices.market("Seoul").unwrap()).unwrap();
-    assert_eq!(totals(&plan).iter().map(Option::is_some).collect::<Vec<_>>(), [true, true, true, true, false, true]);
+    assert_eq!(
+        totals(&plan).iter().map(Option::is_some).collect::<Vec<_>>(),
+        [true, true, true, true, true, false, true]
+    );
     assert!(prices.market("any").is_none());
 }
 
@@ -282,7 +285,7 @@ fn a_price_is_old_after_a_year_or_without_a_date() {
 }
 
 #[test]
-fn two_replicas_get_a_witness_in_the_third_zone_if_one_machine_can_take_all_writes() {
+fn two_replicas_get_a_witness_in_the_third_zone() {
     let prices = Prices::built_in();
     let cloud = |write, replicas| estimate(Choice::Cloud, Workload { replicas, ..three_days(write) }, &prices);
     let two = cloud(10.0, 2);
@@ -290,5 +293,18 @@ fn two_replicas_get_a_witness_in_the_third_zone_if_one_machine_can_take_all_writ
     assert_eq!((two.size.brokers, two.witness.unwrap().machine, three.witness), (2, "m7g.large", None));
     assert_eq!(two.charges[0].quantity, three.charges[0].quantity);
     assert!(two.survives_a_zone() && two.total() < three.total());
-    assert!(!cloud(1000.0, 2).survives_a_zone());
+}
+
+#[test]
+fn the_witnesses_take_the_peak_and_have_disks_for_the_outage() {
+    let prices = Prices::built_in();
+    for (write, outage_hours, count) in [(100.0, 24.0, 1), (100.0, 4.0, 1), (1000.0, 4.0, 4), (250.0, 72.0, 2)] {
+        let workload = Workload { outage_hours, ..three_days(write) };
+        let estimate = estimate(Choice::CloudWitnesses, workload, &prices);
+        let witness = estimate.witness.unwrap();
+        assert_eq!(witness.count, count, "{write} MiB/s");
+        assert!(witness.disk_writes * count as f64 >= write * workload.peak);
+        assert_near(witness.disk_gib * count as f64 * 0.7, gib(write, outage_hours), 0.15);
+        assert!(estimate.survives_a_zone() && estimate.size.brokers.is_multiple_of(2));
+    }
 }

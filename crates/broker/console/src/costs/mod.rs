@@ -40,6 +40,7 @@ impl Input {
             retention_hours: number(cx, fields, "retention")?.unwrap_or(default.retention_hours),
             replicas: number(cx, fields, "replicas")?.unwrap_or(default.replicas),
             zones: number(cx, fields, "zones")?.unwrap_or(default.zones),
+            outage_hours: number(cx, fields, "outage")?.unwrap_or(default.outage_hours),
             ..default
         };
 
@@ -66,6 +67,7 @@ impl Input {
             ("local-retention", workload.local_retention_hours),
             ("replicas", Some(workload.replicas.into())),
             ("zones", Some(workload.zones.into())),
+            ("outage", Some(workload.outage_hours)),
         ];
         numbers.into_iter().filter_map(|(key, number)| Some((key.to_owned(), number?.to_string()))).collect()
     }
@@ -129,6 +131,7 @@ fn form(cx: &Context, fields: &Fields, prices: &Prices, region: &str, error: Opt
             (number(t!(cx, "Local retention, hours"), "local-retention"))
             (number(t!(cx, "Replicas"), "replicas"))
             (number(t!(cx, "Zones"), "zones"))
+            (number(t!(cx, "Outage, hours"), "outage"))
             (ui::select(t!(cx, "Region"), "region", region, prices.regions().into_iter().map(|region| (region, label(region)))))
             button.main { (t!(cx, "Compare costs")) }
         }
@@ -144,6 +147,7 @@ fn title(cx: &Context, estimate: &Estimate) -> Html {
         Choice::Cloud | Choice::CloudTiered | Choice::CloudOneZone => {
             tn!(cx, estimate.workload.zones, "Yeoul on AWS in {n} zone", "Yeoul on AWS in {n} zones")
         }
+        Choice::CloudWitnesses => t!(cx, "Yeoul on AWS in 2 zones + witness"),
         Choice::MskStandard => html! { "Amazon MSK Standard" },
         Choice::MskExpress => html! { "Amazon MSK Express" },
         Choice::OwnServers => t!(cx, "Yeoul on own servers"),
@@ -176,7 +180,7 @@ fn estimates(cx: &Context, plan: &Plan) -> Html {
         @for estimate in &plan.estimates {
             tr {
                 th scope="row" { (title(cx, estimate)) }
-                td { (cx.count(estimate.size.brokers)) " × " (estimate.size.machine) @if let Some(it) = estimate.witness { " + " (t!(cx, "a witness on {machine}", machine = it.machine)) } }
+                td { (cx.count(estimate.size.brokers)) " × " (estimate.size.machine) @if let Some(it) = estimate.witness { " + " (tn!(cx, it.count, "{n} witness on {machine}", "{n} witnesses on {machine}", machine = it.machine)) } }
                 td.n.lo { @if estimate.disk_gib > 0.0 { (cx.bytes((estimate.disk_gib * 1024.0 * MIB) as i128)) } @else { "–" } }
                 td.lo { (resource(cx, estimate.size.limit)) ", " (cx.percent(estimate.size.load)) }
                 td.n { (cx.known(estimate.total().map(|total| dollars(cx, total)))) }
@@ -196,11 +200,14 @@ fn estimates(cx: &Context, plan: &Plan) -> Html {
                 @for estimate in plan.estimates.iter().filter(|estimate| estimate.total().is_none()) {
                     li { (t!(cx, "{choice} has no total, because these prices are missing: {items}.", choice = title(cx, estimate), items = estimate.missing().join(", "))) }
                 }
-                @if plan.estimates.iter().any(|estimate| estimate.witness.is_some()) { li { (t!(cx, "The totals include the witness, with a disk for a day without a broker. From 3 zones on, it has its own zone without clients.")) } }
-                @if plan.workload.local_retention_hours.is_none() {
-                    li { (t!(cx, "The tiered row keeps up to {hours} hours on the brokers' disks. A local retention sets that time, and gives one zone and MSK Standard a tier too.", hours = plan::DEFAULT_LOCAL_HOURS)) }
+                @if plan.estimates.iter().any(|estimate| estimate.witness.is_some()) {
+                    li { (t!(cx, "A choice with witnesses has two copies of each record. While a zone or a broker is away, the new records keep two copies, but the older records have only one, unless they are in the tier.")) }
+                    li { (t!(cx, "The totals include witnesses for the peak, with disks for an outage of {hours} hours. From 3 zones on, they have their own zone without clients.", hours = plan.workload.outage_hours)) }
                 }
-                @if plan.lacks_redundancy() { li { (t!(cx, "With fewer than 3 replicas and no witness, a failed broker stops writes or puts records at risk. A witness needs 2 replicas, and one machine that can take all writes.")) } }
+                @if plan.workload.local_retention_hours.is_none() {
+                    li { (t!(cx, "The tiered rows keep up to {hours} hours on the brokers' disks. A local retention sets that time, and gives one zone and MSK Standard a tier too.", hours = plan::DEFAULT_LOCAL_HOURS)) }
+                }
+                @if plan.lacks_redundancy() { li { (t!(cx, "With fewer than 3 replicas and no witness, a failed broker stops writes or puts records at risk. A witness needs 2 replicas, and a disk for the whole outage.")) } }
                 @if plan.workload.zones == 2 { li { (t!(cx, "The controllers need a third zone to survive the loss of any zone. No total includes it.")) } }
                 li { (t!(cx, "Neither one zone nor own servers at one site survive the loss of a building. Amazon MSK always has 3 replicas in 3 zones here.")) }
             }
@@ -253,11 +260,11 @@ fn chart(cx: &Context, plan: &Plan) -> Html {
 }
 
 fn sources(cx: &Context, plan: &Plan) -> Html {
-    let Workload { write, read, retention_hours, replicas, zones, .. } = plan.workload;
+    let Workload { write, read, retention_hours, replicas, zones, outage_hours, .. } = plan.workload;
     let tier =
         plan.workload.local_retention_hours.map(|hours| format!(" --local-retention {hours}h")).unwrap_or_default();
     let command = format!(
-        "yeoul plan --write {write}MiB/s --read {}MiB/s --retention {retention_hours}h{tier} --replicas {replicas} --zones {zones} --region {}",
+        "yeoul plan --write {write}MiB/s --read {}MiB/s --retention {retention_hours}h{tier} --replicas {replicas} --zones {zones} --outage {outage_hours}h --region {}",
         read.abs(),
         plan.market.region
     );

@@ -15,6 +15,7 @@ pub fn report(plan: &Plan, today: &str) -> Value {
             "writeMibPerSecond": workload.write, "readMibPerSecond": workload.read, "peak": workload.peak,
             "retentionHours": workload.retention_hours, "localRetentionHours": workload.local_retention_hours,
             "replicas": workload.replicas, "zones": workload.zones, "partitions": workload.partitions,
+            "outageHours": workload.outage_hours, "ownZoneWrites": workload.writes_to_own_zone,
             "tls": workload.has_tls, "smallBatches": workload.has_small_batches,
             "leaderReads": !workload.reads_from_followers, "remoteClients": workload.has_remote_clients,
         },
@@ -44,7 +45,7 @@ fn choice(plan: &Plan, estimate: &Estimate) -> Value {
     json!({
         "choice": estimate.choice.id(), "zones": estimate.workload.zones, "replicas": estimate.workload.replicas,
         "machine": estimate.size.machine, "brokers": estimate.size.brokers, "diskGib": estimate.disk_gib,
-        "witness": estimate.witness.map(|it| json!({ "machine": it.machine, "diskGib": it.disk_gib })),
+        "witness": estimate.witness.map(|it| json!({ "machine": it.machine, "count": it.count, "diskGib": it.disk_gib })),
         "localRetentionHours": estimate.workload.local_retention_hours,
         "betweenZonesMibPerSecond": estimate.workload.zone_traffic(),
         "limit": estimate.size.limit.name(), "load": estimate.size.load, "survivesAZone": estimate.survives_a_zone(),

@@ -46,12 +46,15 @@ pub struct PlanArgs {
     /// How long the cluster keeps a record, such as 72h or 30d [default: 7d]
     #[arg(long, value_name = "TIME", value_parser = parse_hours, allow_hyphen_values = true)]
     retention: Option<f64>,
-    /// Copies of each record; 2 adds a witness [default: 3]
+    /// Copies of each record; 2 adds witnesses [default: 3]
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     replicas: Option<u32>,
     /// Availability zones in the cloud [default: 3]
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     zones: Option<u32>,
+    /// Absence of a zone or a broker, including its catch-up, that the disks of the witnesses cover [default: 24h]
+    #[arg(long, value_name = "TIME", value_parser = parse_hours, allow_hyphen_values = true)]
+    outage: Option<f64>,
     /// Region of AWS: us-east-1, ap-northeast-2 (or seoul), or a region of --prices
     #[arg(long, value_name = "REGION", default_value = DEFAULT_REGION)]
     region: String,
@@ -61,7 +64,7 @@ pub struct PlanArgs {
     /// Partitions of all topics, without their replicas [default: 100]
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     partitions: Option<u32>,
-    /// Retention on the brokers' disks, for a tier in all choices that can have one [default: one tiered row with 6h]
+    /// Retention on the brokers' disks, for a tier in all choices that can have one [default: tiered rows with 6h]
     #[arg(long, value_name = "TIME", value_parser = parse_hours, allow_hyphen_values = true)]
     local_retention: Option<f64>,
     /// Clients and brokers use TLS
@@ -73,6 +76,9 @@ pub struct PlanArgs {
     /// Consumers read from the leader, not from a replica in their own zone
     #[arg(long)]
     leader_reads: bool,
+    /// Producers write to leaders in their own zone, which works only for records without keys
+    #[arg(long)]
+    own_zone_writes: bool,
     /// Clients connect over the internet
     #[arg(long)]
     remote_clients: bool,
@@ -116,10 +122,12 @@ impl PlanArgs {
             local_retention_hours: self.local_retention,
             replicas: self.replicas.unwrap_or(base.replicas),
             zones: self.zones.unwrap_or(base.zones),
+            outage_hours: self.outage.unwrap_or(base.outage_hours),
             partitions: self.partitions.unwrap_or(base.partitions),
             has_tls: self.tls || base.has_tls,
             has_small_batches: self.small_batches,
             reads_from_followers: !self.leader_reads,
+            writes_to_own_zone: self.own_zone_writes,
             has_remote_clients: self.remote_clients,
             ..base
         }

@@ -56,6 +56,7 @@ fn name(estimate: &Estimate) -> String {
         Choice::Cloud | Choice::CloudTiered | Choice::CloudOneZone => {
             format!("Yeoul on AWS in {}", counted(estimate.workload.zones as usize, "zone"))
         }
+        Choice::CloudWitnesses => "Yeoul on AWS in 2 zones + witness".to_owned(),
         Choice::MskStandard => "Amazon MSK Standard".to_owned(),
         Choice::MskExpress => "Amazon MSK Express".to_owned(),
         Choice::OwnServers => "Yeoul on own servers".to_owned(),
@@ -87,7 +88,9 @@ fn size_row(estimate: &Estimate) -> Vec<String> {
     let brokers = estimate.size.brokers;
     let disk = size((estimate.disk_gib / brokers as f64 * 1024.0 * MIB) as u64);
     let of_witness = |it: Witness| {
-        (format!(" + witness {}", it.machine), format!(" + {}", size((it.disk_gib * 1024.0 * MIB) as u64)))
+        let count = if it.count > 1 { format!("{} x ", it.count) } else { String::new() };
+        let disk = size((it.disk_gib * 1024.0 * MIB) as u64);
+        (format!(" + {count}witness {}", it.machine), format!(" + {count}{disk}"))
     };
     let (witness, witness_disk) = estimate.witness.map(of_witness).unwrap_or_default();
     vec![
@@ -162,15 +165,22 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
         (it.zones == 2, "The controllers need a third zone to survive the loss of any zone. No total includes it."),
         (
             plan.lacks_redundancy(),
-            "With fewer than 3 replicas and no witness, a failed broker stops writes or puts records at risk. A witness needs 2 replicas, and one machine that can take all writes.",
+            "With fewer than 3 replicas and no witness, a failed broker stops writes or puts records at risk. A witness needs 2 replicas, and a disk for the whole outage.",
         ),
         (
             plan.estimates.iter().any(|estimate| estimate.witness.is_some()),
-            "The totals include the witness, with a disk for a day without a broker. From 3 zones on, it has its own zone without clients.",
+            "A choice with witnesses has two copies of each record. While a zone or a broker is away, the new records keep two copies, but the older records have only one, unless they are in the tier.",
         ),
         ((it.zones, it.replicas) != (3, 3), "Amazon MSK always has 3 replicas in 3 zones in this plan."),
     ];
-    missing.chain(applying(&risks).map(str::to_owned)).collect()
+    let outage = plan.estimates.iter().any(|estimate| estimate.witness.is_some()).then(|| {
+        format!(
+            "The totals include witnesses for the peak, with disks for an outage of {} hours (--outage). From 3 zones on, \
+             they have their own zone without clients.",
+            it.outage_hours
+        )
+    });
+    missing.chain(applying(&risks).map(str::to_owned)).chain(outage).collect()
 }
 
 fn applying<'a>(texts: &'a [(bool, &'static str)]) -> impl Iterator<Item = &'static str> + 'a {
@@ -218,6 +228,10 @@ pub fn assumptions(plan: &Plan) -> Vec<&'static str> {
             "Consumers read in their own zone, which needs client.rack and the brokers' replica.selector.class. Otherwise add --leader-reads.",
         ),
         (
+            it.writes_to_own_zone,
+            "Producers write in their own zone, which needs records without keys and partitioner.rack.aware of the Java client.",
+        ),
+        (
             it.zones > 1 && it.replicas != it.broker_zones(),
             "The numbers of replicas and zones differ, so Yeoul's traffic between zones is an upper limit.",
         ),
@@ -227,7 +241,7 @@ pub fn assumptions(plan: &Plan) -> Vec<&'static str> {
         ),
         (
             it.local_retention_hours.is_none(),
-            "The tiered row keeps up to 6 hours on the brokers' disks. --local-retention sets that time, and gives one zone and MSK Standard a tier too.",
+            "The tiered rows keep up to 6 hours on the brokers' disks. --local-retention sets that time, and gives one zone and MSK Standard a tier too.",
         ),
         (
             true,
