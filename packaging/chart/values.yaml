@@ -1,6 +1,6 @@
 # docs/how-to/operate/kubernetes.md explains these values.
 
-# 1 is a single node. 2 adds a third pod, the witness. From 3 on, each partition has three replicas.
+# 1 is a single node. 2 adds a third pod, the witness. From 3 on, each partition has three replicas, unless you set zones.brokers.
 brokers: 3
 # The first 3 or 5 pods also vote as controllers. You cannot change this later. A single node ignores it.
 controllers: 3
@@ -60,6 +60,18 @@ zones:
   required: false
   # The rack of each broker. From Kubernetes 1.35 on, the default is the zone of the pod.
   racks: []
+  # Two zones for an even number of brokers, and a third for the witnesses. Each partition then has one replica in each
+  # of the two. You cannot change this later.
+  brokers: []
+  witnesses: ""
+
+# Only with zones.witnesses. They store the new records while a zone is away. `yeoul plan` sizes them.
+witnesses:
+  # Each zone gets this number of controllers, so you cannot change it later.
+  count: 1
+  # By default, those of a broker.
+  size: ""
+  resources: {}
 
 schemaRegistry:
   enabled: true

@@ -42,9 +42,35 @@ namespace: {{ quote .Release.Namespace }}
 labels: {{- include "yeoul.labels" . | nindent 2 }}
 {{- end }}
 
-{{/* The number of pods. */}}
+{{/* The number of pods of a cluster without zones.brokers. */}}
 {{- define "yeoul.pods" -}}
 {{ eq (int .Values.brokers) 2 | ternary 3 .Values.brokers }}
+{{- end }}
+
+{{/* The StatefulSets as YAML. Pod N of a set has the ID firstId + N × step, and the first pods vote. */}}
+{{- define "yeoul.sets" -}}
+{{- $name := include "yeoul.name" . }}
+{{- with .Values.zones.brokers }}
+{{- $voters := $.Values.witnesses.count }}
+- {name: {{ $name }}-a, zone: {{ first . | quote }}, pods: {{ div $.Values.brokers 2 }}, voters: {{ $voters }}, firstId: 0, step: 2, role: broker}
+- {name: {{ $name }}-b, zone: {{ last . | quote }}, pods: {{ div $.Values.brokers 2 }}, voters: {{ $voters }}, firstId: 1, step: 2, role: broker}
+- {name: {{ $name }}-w, zone: {{ quote $.Values.zones.witnesses }}, pods: {{ $voters }}, voters: {{ $voters }}, firstId: 1000, step: 1, role: witness}
+{{- else }}
+- {name: {{ quote $name }}, pods: {{ include "yeoul.pods" . }}, voters: {{ .Values.controllers }}, firstId: 0, step: 1}
+{{- end }}
+{{- end }}
+
+{{/* The pods as YAML. */}}
+{{- define "yeoul.nodes" -}}
+{{- range $set := include "yeoul.sets" . | fromYamlArray }}
+{{- range int $set.pods | until }}
+- {id: {{ mul . $set.step | add $set.firstId }}, pod: {{ $set.name }}-{{ . }}, votes: {{ lt . (int $set.voters) }}, zone: {{ $set.zone | default "" | quote }}}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "yeoul.firstSet" -}}
+{{ (include "yeoul.sets" . | fromYamlArray | first).name }}
 {{- end }}
 
 {{/* Nothing is random, so that each rendering gives the same cluster. */}}
@@ -53,9 +79,9 @@ labels: {{- include "yeoul.labels" . | nindent 2 }}
 {{- end }}
 
 {{- define "yeoul.voters" -}}
-{{- range $id := min .Values.controllers (include "yeoul.pods" .) | int | until -}}
-{{ if $id }},{{ end }}{{ $id }}@{{ include "yeoul.name" $ }}-{{ $id }}.{{ include "yeoul.domain" $ }}:9093
-{{- end }}
+{{- range include "yeoul.nodes" . | fromYamlArray }}{{ if .votes -}}
+{{ if .id }},{{ end }}{{ .id }}@{{ .pod }}.{{ include "yeoul.domain" $ }}:9093
+{{- end }}{{ end }}
 {{- end }}
 
 {{/* HOST:PORT of a broker for clients outside. Takes the list of the context and the ID. */}}

@@ -22,15 +22,16 @@ sasl.jaas.config={{ include "yeoul.login" (last .) }};
 {{- end }}
 {{- end }}
 
-{{/* The settings that differ between the nodes. Takes the list of the context and the ID. */}}
+{{/* The settings that differ between the nodes. Takes the list of the context and an item of yeoul.nodes. */}}
 {{- define "yeoul.ownSettings" -}}
-{{- $id := last . }}
+{{- $node := last . }}
+{{- $id := int $node.id }}
 {{- with first . }}
-{{- $host := printf "%s-%d.%s" (include "yeoul.name" .) $id (include "yeoul.domain" .) }}
+{{- $host := printf "%s.%s" $node.pod (include "yeoul.domain" .) }}
 {{- /* A restart changes the address of the pod, and DNS caches keep the old one. The service keeps its address. */}}
 {{- $clientHost := eq (int .Values.brokers) 1 | ternary (include "yeoul.host" .) $host }}
 {{- $isBroker := lt $id (int .Values.brokers) }}
-{{- $votes := lt $id (int .Values.controllers) }}
+{{- $votes := $node.votes }}
 {{- $isExternal := and $isBroker .Values.external.type -}}
 node.id={{ $id }}
 process.roles={{ if not $isBroker }}witness{{ else if $votes }}broker,controller{{ else }}broker{{ end }}
@@ -39,11 +40,13 @@ listeners=CLIENTS://:9092,NODES://:9091{{ if $votes }},CONTROLLER://:9093{{ end 
 advertised.listeners=CLIENTS://{{ $clientHost }}:9092,NODES://{{ $host }}:9091
   {{- if $votes }},CONTROLLER://{{ $host }}:9093{{ end }}
   {{- if $isExternal }},EXTERNAL://{{ include "yeoul.externalAddress" (list . $id) }}{{ end }}
-{{- if $isBroker }}
+{{- if $node.zone }}
+broker.rack={{ $node.zone }}
+{{- else if $isBroker }}
 broker.rack={{ with .Values.zones.racks }}{{ index . $id }}{{ else }}${env:ZONE}{{ end }}
-{{- if .Values.schemaRegistry.enabled }}
-yeoul.registry.listener=:8081
 {{- end }}
+{{- if and $isBroker .Values.schemaRegistry.enabled }}
+yeoul.registry.listener=:8081
 {{- end }}
 {{- end }}
 {{- end }}
@@ -61,7 +64,7 @@ yeoul.http.listener=:9095
 yeoul.registry.anonymous.enable={{ not (hasPrefix "SASL" $clients) }}
 replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector
 {{- range list "default" "offsets.topic" "transaction.state.log" "share.coordinator.state.topic" }}
-{{ . }}.replication.factor={{ min $.Values.brokers 3 }}
+{{ . }}.replication.factor={{ min $.Values.brokers (empty $.Values.zones.brokers | ternary 3 2) }}
 {{- end }}
 {{- range list "min.insync.replicas" "transaction.state.log.min.isr" "share.coordinator.state.topic.min.isr" }}
 {{ . }}={{ min $.Values.brokers 2 }}

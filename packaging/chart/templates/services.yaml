@@ -10,10 +10,13 @@ spec:
   publishNotReadyAddresses: true
   {{- end }}
   selector: {{- include "yeoul.labels" . | nindent 4 }}
+    {{- if .Values.zones.brokers }}
+    yeoul/role: broker
+    {{- end }}
   ports:
     - {name: clients, port: 9092, targetPort: clients}
-    {{- /* This service also reaches a witness, which has no registry. */}}
-    {{- if and .Values.schemaRegistry.enabled (ne (int .Values.brokers) 2) }}
+    {{- /* With two brokers in one StatefulSet, this service also reaches the witness, which has no registry. */}}
+    {{- if and .Values.schemaRegistry.enabled (or .Values.zones.brokers (ne (int .Values.brokers) 2)) }}
     - {name: registry, port: 8081, targetPort: registry}
     {{- end }}
     {{- /* The address of the console has the advertised host. With the name `http`, Prometheus would find the pod twice. */}}
@@ -38,7 +41,9 @@ spec:
     - {name: http, port: 9095, targetPort: http}
 {{- $external := .Values.external }}
 {{- if $external.type }}
-{{- range $id := int .Values.brokers | until }}
+{{- range include "yeoul.nodes" . | fromYamlArray }}
+{{- $id := int .id }}
+{{- if lt $id (int $.Values.brokers) }}
 ---
 apiVersion: v1
 kind: Service
@@ -58,7 +63,7 @@ spec:
   loadBalancerSourceRanges: {{ toJson . }}
   {{- end }}
   selector:
-    statefulset.kubernetes.io/pod-name: {{ $name }}-{{ $id }}
+    statefulset.kubernetes.io/pod-name: {{ .pod }}
   ports:
     - name: external
       port: 9094
@@ -66,5 +71,6 @@ spec:
       {{- if eq $external.type "NodePort" }}
       nodePort: {{ add $external.firstNodePort $id }}
       {{- end }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -5,9 +5,9 @@ metadata:
   name: {{ $name }}-settings
   {{- include "yeoul.metadata" . | nindent 2 }}
 data:
-  {{- range $id := include "yeoul.pods" . | int | until }}
-  {{ $name }}-{{ $id }}.properties: |
-    {{- include "yeoul.ownSettings" (list $ $id) | nindent 4 }}
+  {{- range include "yeoul.nodes" . | fromYamlArray }}
+  {{ .pod }}.properties: |
+    {{- include "yeoul.ownSettings" (list $ .) | nindent 4 }}
     {{- include "yeoul.sharedSettings" $ | nindent 4 }}
   {{- end }}
   admin.properties: |

@@ -1,31 +1,46 @@
 {{- $name := include "yeoul.name" . }}
 {{- $scheme := empty .Values.tls.secretName | ternary "HTTP" "HTTPS" }}
-{{- $secrets := dict "tls" .Values.tls.secretName "auth" .Values.auth.secretName -}}
-# The witness is in the same StatefulSet as the brokers. Two StatefulSets would restart at the same time, and lose the majority.
+{{- $secrets := dict "tls" .Values.tls.secretName "auth" .Values.auth.secretName }}
+{{- $firstNode := include "yeoul.nodes" . | fromYamlArray | first }}
+{{- range $set := include "yeoul.sets" . | fromYamlArray }}
+{{- with $ }}
+{{- $labels := include "yeoul.labels" . | fromYaml }}
+{{- $placement := pick .Values "imagePullSecrets" "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" "affinity" }}
+{{- if $set.zone }}
+{{- $labels = merge (dict "yeoul/set" $set.name "yeoul/role" $set.role) $labels }}
+{{- $_ := set $placement "nodeSelector" (merge (dict "topology.kubernetes.io/zone" $set.zone) (.Values.nodeSelector | default dict)) }}
+{{- end }}
+{{- $own := eq ($set.role | default "") "witness" | ternary .Values.witnesses dict }}
+---
+# Several StatefulSets would restart at the same time, and lose the majority. So all pods share one, unless each zone needs its own.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
+  name: {{ $set.name }}
   {{- include "yeoul.metadata" . | nindent 2 }}
   annotations:
     yeoul/brokers: {{ quote .Values.brokers }}
     yeoul/protocol: {{ .Values.maintenance | ternary "none" (include "yeoul.nodeProtocol" .) }}
 spec:
-  replicas: {{ include "yeoul.pods" . }}
+  replicas: {{ $set.pods }}
   serviceName: {{ $name }}-nodes
   # The first start needs all voters.
   podManagementPolicy: Parallel
+  {{- if $set.zone }}
+  updateStrategy: {type: OnDelete}
+  {{- else }}
   # With a partition, a deleted pod always returns with the new template, which matches the new settings.
   updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
+  {{- end }}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
-    matchLabels: {{- include "yeoul.labels" . | nindent 6 }}
+    matchLabels: {{- toYaml $labels | nindent 6 }}
   template:
     metadata:
-      labels: {{- merge (include "yeoul.labels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+      labels: {{- merge (deepCopy $labels) .Values.podLabels | toYaml | nindent 8 }}
       annotations:
         # A changed setting restarts the pods, but a further broker does not.
-        yeoul/settings: {{ list (include "yeoul.sharedSettings" .) (include "yeoul.ownSettings" (list . 0)) .Values.external.hosts .Values.zones.racks | toJson | sha256sum | quote }}
+        yeoul/settings: {{ list (include "yeoul.sharedSettings" .) (include "yeoul.ownSettings" (list . $firstNode)) .Values.external.hosts .Values.zones.racks | toJson | sha256sum | quote }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       # A service with a name such as kafka-log would otherwise add variables that look like settings.
@@ -34,7 +49,7 @@ spec:
       # A clean stop takes at most 60 s.
       terminationGracePeriodSeconds: {{ .Values.maintenance | ternary 1 90 }}
       securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
-      {{- range $key, $value := pick .Values "imagePullSecrets" "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" "affinity" }}
+      {{- range $key, $value := $placement }}
       {{- if $value }}{{ dict $key $value | toYaml | nindent 6 }}{{ end }}
       {{- end }}
       topologySpreadConstraints:
@@ -86,7 +101,7 @@ spec:
             - {name: external, containerPort: 9094}
             - {name: http, containerPort: 9095}
             - {name: registry, containerPort: 8081}
-          resources: {{- toYaml .Values.resources | nindent 12 }}
+          resources: {{- $own.resources | default .Values.resources | toYaml | nindent 12 }}
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
             readOnlyRootFilesystem: true
@@ -117,4 +132,6 @@ spec:
         storageClassName: {{ quote . }}
         {{- end }}
         resources:
-          requests: {storage: {{ quote .Values.persistence.size }}}
+          requests: {storage: {{ $own.size | default .Values.persistence.size | quote }}}
+{{- end }}
+{{- end }}

@@ -30,6 +30,21 @@
 {{- if and .Values.zones.racks (lt (len .Values.zones.racks) $brokers) }}
 {{- fail "Each broker needs a rack. Complete zones.racks." }}
 {{- end }}
+{{- with .Values.zones }}
+{{- if or .brokers .witnesses }}
+{{- if or (ne (len .brokers) 2) (ne (append .brokers .witnesses | compact | uniq | len) 3) }}
+{{- fail "The layout with witnesses needs three different zones. Name two in zones.brokers, and the third in zones.witnesses." }}
+{{- end }}
+{{- if or (mod $brokers 2) (lt $brokers (mul 2 $.Values.witnesses.count | int)) (gt $brokers 1000) }}
+{{- fail "Both zones need the same number of brokers, and at least one for each witness. Set brokers to an even number up to 1000." }}
+{{- end }}
+{{- if or .racks (ne (int $.Values.controllers) 3) }}
+{{- fail "With zones.brokers, the zones decide the racks, and witnesses.count the controllers. Remove zones.racks and controllers." }}
+{{- end }}
+{{- else if or (ne (int $.Values.witnesses.count) 1) $.Values.witnesses.size $.Values.witnesses.resources }}
+{{- fail "The values of witnesses apply only to a zone of witnesses. Set zones.brokers and zones.witnesses." }}
+{{- end }}
+{{- end }}
 {{- if and $auth.users (not $auth.secretName) }}
 {{- fail "The users in auth.users need passwords. Set auth.secretName." }}
 {{- end }}
@@ -66,20 +81,23 @@
 {{- end }}
 {{- end }}
 {{- end }}
-{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "yeoul.firstSet" .) }}
 {{- range dig "spec" "template" "spec" "volumes" list $set }}
 {{- if and (eq .name "auth") (not $auth.secretName) (not $auth.allowAnonymous) }}
 {{- fail "This upgrade would turn the logins off. Add your values with -f. To open the cluster to everybody, set auth.allowAnonymous=true." }}
 {{- end }}
 {{- end }}
 {{- $installed := $set | dig "metadata" "annotations" "yeoul/brokers" 0 | int }}
-{{- if and (eq $brokers 2) (gt $installed 2) }}
+{{- if and (eq $brokers 2) (gt $installed 2) (not .Values.zones.brokers) }}
 {{- fail "Broker 2 would become a witness, which keeps no records. Keep at least three brokers." }}
 {{- end }}
 {{- /* Unlike the StatefulSet, the claims outlast `helm uninstall`. */}}
-{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
-{{- $id := regexFind (printf "^data-%s-[0-9]+$" $name) .metadata.name | regexFind "[0-9]+$" }}
-{{- if and (ge (atoi $id) (include "yeoul.pods" $ | atoi)) (not (has $id (toStrings $.Values.drainedBrokers))) }}
+{{- range $owner := include "yeoul.sets" . | fromYamlArray }}
+{{- range (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace "").items }}
+{{- $number := regexFind (printf "^data-%s-[0-9]+$" $owner.name) .metadata.name | regexFind "[0-9]+$" | atoi }}
+{{- $id := mul $number $owner.step | add $owner.firstId | toString }}
+{{- if and (ge $number (int $owner.pods)) (not (has $id (toStrings $.Values.drainedBrokers))) }}
 {{- fail (printf "The volume %s can still have replicas. Raise brokers. To remove its broker, run `yeoul rebalance --drain %s --execute`, and then add %s to drainedBrokers." .metadata.name $id $id) }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -11,6 +11,7 @@ from tests.operations.kubernetes.programs import CHART, PAGE, helm, refused
 
 BOTH = "broker,controller"
 SECURED = {"tls": {"secretName": "tls"}, "auth": {"secretName": "logins", "users": ["shop"]}}
+ZONES = {"zones": {"brokers": ["east", "west"], "witnesses": "north"}}
 
 
 def rendered(namespace="shop", **values):
@@ -62,6 +63,33 @@ def test_the_number_of_brokers_decides_the_roles_the_voters_and_the_replicas(val
 
     voters = objects["ConfigMap/yeoul-identity"]["data"]["VOTERS"]
     assert voters.count("@") == len(roles) - roles.count("broker")
+
+
+@pytest.mark.parametrize(("brokers", "witnesses"), [(2, 1), (6, 1), (6, 2)])
+def test_each_of_three_zones_gets_its_own_pods_and_a_third_of_the_voters(brokers, witnesses):
+    objects = rendered(**ZONES, brokers=brokers, witnesses={"count": witnesses, "size": "9Gi"}, nodeSelector={"a": "b"})
+    voters = objects["ConfigMap/yeoul-identity"]["data"]["VOTERS"]
+    ids = []
+    for letter, zone in [("a", "east"), ("b", "west"), ("w", "north")]:
+        spec = objects[f"StatefulSet/yeoul-{letter}"]["spec"]
+        is_witness = zone == "north"
+        assert spec["template"]["spec"]["nodeSelector"] == {"a": "b", "topology.kubernetes.io/zone": zone}
+        assert spec["updateStrategy"] == {"type": "OnDelete"}, "the zones would restart together"
+        assert spec["replicas"] == (witnesses if is_witness else brokers // 2)
+        assert (spec["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"] == "9Gi") == is_witness
+        labels = spec["template"]["metadata"]["labels"]
+        assert (objects["Service/yeoul"]["spec"]["selector"].items() <= labels.items()) != is_witness
+        assert voters.count(f"@yeoul-{letter}-") == witnesses
+
+        for name in (f"yeoul-{letter}-{number}" for number in range(spec["replicas"])):
+            file = objects["ConfigMap/yeoul-settings"]["data"][f"{name}.properties"]
+            node = dict(line.split("=", 1) for line in file.splitlines())
+            assert (node["broker.rack"], node["default.replication.factor"]) == (zone, "2")
+            assert (node["process.roles"] == "witness") == is_witness
+            assert (f"{node['node.id']}@{name}." in voters) == (node["process.roles"] != "broker")
+            assert node["replica.selector.class"].endswith("RackAwareReplicaSelector")
+            ids.append(int(node["node.id"]))
+    assert sorted(ids) == [*range(brokers), *range(1000, 1000 + witnesses)]
 
 
 def test_each_rendering_gives_the_same_objects_and_another_namespace_has_another_cluster_id():
@@ -190,6 +218,10 @@ def test_a_changed_file_of_views_replaces_only_its_own_pod():
         ("replicas", {"replicas": 3}),
         ("Raise brokers", {"controllers": 5}),
         ("Complete zones.racks", {"zones": {"racks": ["a"]}}),
+        ("three different zones", {"zones": {"brokers": ["a", "b"], "witnesses": "a"}}),
+        ("an even number", ZONES),
+        ("Remove zones.racks and controllers", ZONES | {"brokers": 6, "controllers": 5}),
+        ("Set zones.brokers", {"witnesses": {"count": 2}}),
         ("Remove it from settings", {"settings": {"log.dirs": "/tmp"}}),
         ("Set auth.secretName", {"external": {"type": "NodePort"}}),
         ("in quotes", {"settings": {"log.flush.interval.messages": 2**63 - 1}}),
