@@ -75,10 +75,9 @@ fn compares_with_now(rest: &[Token], aliases: &[&str]) -> bool {
         is_in_order |= token.is(&["order", "limit"]);
 
         let follows = |distance: usize, word: &str| index.checked_sub(distance).is_some_and(|it| rest[it].is(&[word]));
-        let is_name = token.is_name();
-        let is_alias = is_name && aliases.iter().any(|alias| alias.eq_ignore_ascii_case(token.unquoted()));
+        let is_alias = token.is_name() && aliases.iter().any(|alias| alias.eq_ignore_ascii_case(token.unquoted()));
         let is_number = token.text.starts_with(|first: char| first.is_ascii_digit());
-        let is_time = !is_name || token.is(&TIME_WORDS) || follows(2, "interval") || follows(1, ":");
+        let is_time = !token.is_name() || token.is(&TIME_WORDS) || follows(2, "interval") || follows(1, ":");
         let is_known = if is_in_order { token.is(&ORDER_WORDS) } else { is_time };
         // An alias can have the name of an aggregate.
         let is_call = rest.get(index + 1).is_some_and(|next| next.is(&["(", "."]));

@@ -156,6 +156,8 @@ struct Level {
     lists_tables: bool,
     /// Whether the brackets contain the arguments of one of [`FUNCTIONS_WITH_FROM`].
     ignores_from: bool,
+    /// Whether a table follows the brackets, as in `join by (type left) NAME`.
+    precedes_table: bool,
     /// The table that the brackets define, as in `with NAME as (…)`.
     defined: Option<String>,
     /// The tables that WITH has defined on this level.
@@ -185,11 +187,14 @@ impl Position {
             self.expects_table = expected_table && !follows(&["pivot", "unpivot"]);
             let lists_tables = self.expects_table;
             let ignores_from = follows(&FUNCTIONS_WITH_FROM);
-            let inner = Level { lists_tables, ignores_from, defined: defined_table(before), tables: Vec::new() };
+            let precedes_table = matches!(before, [.., join, by] if join.is(&["join"]) && by.is(&["by"]));
+            let defined = defined_table(before);
+            let inner = Level { lists_tables, ignores_from, precedes_table, defined, tables: Vec::new() };
             self.outer.push(std::mem::replace(&mut self.level, inner));
         } else if token.is(&[")", "]", "}"]) {
             let inner = std::mem::replace(&mut self.level, self.outer.pop().unwrap_or_default());
             self.level.tables.extend(inner.defined);
+            self.expects_table = inner.precedes_table;
         } else if token.is(&[",", ":"]) {
             self.expects_table = if token.is(&[":"]) { expected_table } else { self.level.lists_tables };
         } else if !follows(&["."]) {
@@ -292,6 +297,7 @@ mod tests {
             ("select b, c from a where b = 'from c' order by b, c -- from c", "a"),
             ("FROM a x, b AS y LEFT JOIN c USING (a, b)", "a b c"),
             ("from a join b on a.x = b.x, c select a, b", "a b c"),
+            ("from a join by (type left) b on true join by (type semi) (from c) using (a)", "a b c"),
             ("from (a join b using (c)), (select a, b from c)", "a b c"),
             ("select (select max(b) from a), b, [b, c] from (values (1), (c)) t(b, c)", "a"),
             ("select extract(year from b), x is distinct from c from a", "a"),

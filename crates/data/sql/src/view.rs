@@ -44,7 +44,7 @@ pub fn create(topic: &str, rows: &Rows, paths: &[String]) -> String {
 }
 
 /// Returns the type that DuckDB also gives the column of the lake's table, with `binary` as the type of bytes.
-fn sql_type(kind: &Type, binary: &str) -> String {
+pub fn sql_type(kind: &Type, binary: &str) -> String {
     match kind {
         Type::Scalar(scalar) => primitive_type(scalar.kind, binary),
         Type::Mixed(name) => format!("STRUCT({name} VARCHAR)"),
