@@ -33,7 +33,8 @@ pub async fn check(cluster: &mut Cluster, topic: &str, replaced: &BTreeSet<Strin
     for (key, count) in held.iter().take(NAMED_KEYS_MAX) {
         text.push_str(&format!("  {} += {count}\n", visible(key)));
     }
-    Err(unsent(&format!("{text}Stop the sales, let the holds end, and count again. {ACCEPT}.")))
+    text.push_str(&format!("Stop the sales, let the holds end, and count again. {ACCEPT}. "));
+    Err(unsent(&format!("{text}The same flag continues an import that began before these holds.")))
 }
 
 /// Returns the sum that the waiting expiries add to each key.

@@ -11,6 +11,9 @@ const COLUMNS: [&str; 3] = ["key", "value", "add"];
 /// The labels of rows with a sum.
 const SUMS: [&str; 12] =
     ["total", "totals", "subtotal", "grandtotal", "sum", "합계", "총계", "총합", "총합계", "소계", "누계", "요약"];
+/// What a spreadsheet shows in place of a key that it has not found.
+const PLACEHOLDERS: [&str; 10] =
+    ["#N/A", "#REF!", "#VALUE!", "#NAME?", "#DIV/0!", "#NUM!", "#NULL!", "#SPILL!", "(blank)", "(비어 있음)"];
 
 /// One write of an import.
 #[derive(Debug, PartialEq)]
@@ -125,21 +128,28 @@ fn csv_row(names: &[String], row: &table::Row) -> Result<Row, String> {
     if is_label(&key) {
         return Err(format!("remove the row `{key}`. If that is a real key, use JSON lines"));
     }
+    if PLACEHOLDERS.contains(&key.as_str()) {
+        return Err(format!("the spreadsheet has saved `{key}` in place of a key. Fill in the key"));
+    }
+    if has_exponent(&key) {
+        return Err(format!("the key `{key}` has lost digits. Format its column as text, and enter the keys again"));
+    }
 
     let mut value = None;
     let mut add = None;
     for (index, cell) in row.cells.iter().enumerate().filter(|(_, cell)| !cell.is_empty()) {
         let name = names.get(index).map_or("", String::as_str);
         // No put could add to a stock such as `1,200`, `12 EA` or `N/A`.
-        if has_exponent(cell) || (name == "value" && cell.parse::<i64>().is_err()) {
-            return Err(format!("`{cell}` is no plain number. Write only its digits. To store a text, use JSON lines"));
+        if name == "value" && cell.parse::<i64>().is_err() {
+            let advice = "Write only its digits, up to 18. To store a text, use JSON lines";
+            return Err(format!("`{cell}` is no plain number. {advice}"));
         }
 
         match name {
             "key" => {}
             "value" => value = Some(unsigned(cell.clone())?),
             "add" => add = Some(cell.parse().map_err(|_| format!("`add` needs a whole number, and not `{cell}`"))?),
-            _ => return Err(format!("`{cell}` is in a column without a name. Remove it, or quote the whole cell")),
+            _ => return Err(format!("`{cell}` is in a column without a name. A number can have no comma")),
         }
     }
 
@@ -231,7 +241,8 @@ mod tests {
             ("key,value\npen,1,200", "line 2: `200` is in a column without a name"),
             ("key,value\npen,\"1,200\"", "line 2: `1,200` is no plain number"),
             ("key;value\npen;1.200", "line 2: `1.200` is no plain number"),
-            ("key,value\n8.80123E+12,1", "line 2: `8.80123E+12` is no plain number"),
+            ("key,value\n8.80123E+12,1", "line 2: the key `8.80123E+12` has lost digits"),
+            ("key,value\n#N/A,3", "line 2: the spreadsheet has saved `#N/A` in place of a key"),
             ("key,value\npen,1\nkey,value", "line 3: remove the row `key`"),
             ("key,value\npen,1\nTotal,1", "line 3: remove the row `Total`"),
             ("key,value\npen,12.0", "line 2: `12.0` is no plain number"),
