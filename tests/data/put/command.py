@@ -139,7 +139,7 @@ def test_other_failures_exit_with_1_and_say_that_nothing_was_written(cluster, em
 
     failures = {
         "does not exist": cluster.yeoul("put", "unknown", "pen", "1", code=1),
-        "yeoul.put.enable=true": cluster.yeoul("put", "without-puts", "pen", "1", code=1),
+        "topics create NAME --puts": cluster.yeoul("put", "without-puts", "pen", "1", code=1),
         "cannot read": empty.run("put", "--file", tmp_path / "missing.json", code=1),
         "64 KiB": empty.run("put", "--file", "-", stdin=large, code=1),
     }

@@ -32,11 +32,13 @@ pub fn is_future(time_ms: i64, now_ms: i64) -> bool {
 
 /// Reads a time of RFC 3339, a time or the start of a date in `zone`, or milliseconds since 1970, which it returns.
 pub fn parse_time(text: &str, zone: FixedOffset) -> Option<i64> {
-    if let Ok(time) = DateTime::parse_from_rfc3339(text) {
+    let spelled = text.replacen(' ', "T", 1);
+    // SQL prints a zone without its minutes.
+    let with_short_zone = DateTime::parse_from_str(&spelled, "%Y-%m-%dT%H:%M:%S%.f%#z");
+    if let Ok(time) = DateTime::parse_from_rfc3339(text).or(with_short_zone) {
         return Some(time.timestamp_millis());
     }
 
-    let spelled = text.replacen(' ', "T", 1);
     let as_time = |format| NaiveDateTime::parse_from_str(&spelled, format).ok();
     let date = NaiveDate::parse_from_str(text, "%Y-%m-%d").ok().map(|date| date.and_time(NaiveTime::MIN));
     match as_time("%Y-%m-%dT%H:%M:%S%.f").or(as_time("%Y-%m-%dT%H:%M")).or(date) {

@@ -125,9 +125,8 @@ fn without_puts(image: &Image, name: &str) -> PutValuesResponse {
     }
 
     let reason = format!(
-        "the topic {name} lacks yeoul.put.enable=true, which only a new topic can get: `yeoul topics \
-         --bootstrap-server BROKER --create --topic NAME --partitions 1 --config cleanup.policy=compact --config \
-         yeoul.get.enable=true --config yeoul.put.enable=true`"
+        "the topic {name} lacks yeoul.put.enable=true, which only a new topic can get: `yeoul topics create NAME \
+         --puts`"
     );
     not_written(ErrorCode::InvalidConfig, &reason)
 }
