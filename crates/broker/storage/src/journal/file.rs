@@ -33,6 +33,25 @@ const CRC_AT: usize = 56;
 /// Zeroes per write.
 pub(super) const ZERO_BYTES: usize = 1024 * 1024;
 
+/// The file, opened once for each of the two threads that can write it at the same time.
+///
+/// Some file systems use the page cache despite direct I/O. Linux reports its errors once for each open file, so with a
+/// shared one, a write could take away the error of another.
+pub(super) struct OpenFiles {
+    /// For the thread that holds the writer's lock.
+    pub(super) frames: Arc<dyn File>,
+    /// For the superblocks and the growth.
+    pub(super) checkpoints: Arc<dyn File>,
+}
+
+impl OpenFiles {
+    pub(super) fn open(disk: &dyn Disk, path: &Path) -> io::Result<OpenFiles> {
+        let frames = disk.open(path, OpenMode::DirectSync)?;
+        let checkpoints = disk.open(path, OpenMode::DirectSync)?;
+        Ok(OpenFiles { frames, checkpoints })
+    }
+}
+
 /// The start of the live frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Superblock {
@@ -168,10 +187,11 @@ pub(super) fn format(
     path: &Path,
     random: &dyn Random,
     ring_bytes: u64,
-) -> io::Result<(Arc<dyn File>, Superblock)> {
-    let file = disk.open(path, OpenMode::DirectSync)?;
+) -> io::Result<(OpenFiles, Superblock)> {
+    let files = OpenFiles::open(disk, path)?;
+    let file = &*files.checkpoints;
     file.set_len(0)?;
-    zero(&*file, 0, ring_bytes)?;
+    zero(file, 0, ring_bytes)?;
 
     // The superblocks come last. A crash before them leaves a file that counts as never formatted.
     let superblock = Superblock::first(random.next_u64());
@@ -180,7 +200,7 @@ pub(super) fn format(
     Superblock { number: 0, ..superblock }.fill(older);
     superblock.fill(newer);
     file.write_all_at(blocks.as_slice(), 0)?;
-    Ok((file, superblock))
+    Ok((files, superblock))
 }
 
 /// Fills the ring with zeroes between two sizes, which allocates its blocks and makes later writes fast. On failure,

@@ -40,7 +40,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use host::threads::{Condvar, Mutex, MutexGuard, channel};
-use host::{BLOCK_BYTES, Disk, File, OpenMode, Random};
+use host::{BLOCK_BYTES, Disk, File, Random};
 use meter::{Histogram, HistogramReading, Scale};
 
 pub(crate) use entry::{DamagedEntry, Entry, EntryKind, Owner, ReadEntry};
@@ -53,6 +53,7 @@ pub(crate) use stall::{Progress, StallDetector};
 use crate::error::StorageError;
 use crate::files::is_full;
 use crate::files::names::JOURNAL_DIR;
+use file::OpenFiles;
 use layout::Layout;
 use queue::Queue;
 use ring::Ring;
@@ -79,7 +80,7 @@ pub(crate) struct JournalLimits {
 /// The journal of a log directory.
 pub struct Journal {
     /// Empty after a clean shutdown.
-    file: ArcSwapOption<Arc<dyn File>>,
+    files: ArcSwapOption<OpenFiles>,
     path: std::path::PathBuf,
     limits: JournalLimits,
     /// Held by the thread that starts writes. Acquire it before all other locks.
@@ -162,8 +163,7 @@ impl RingState {
 
 /// The state of a new or recovered journal.
 pub(crate) struct JournalParts {
-    /// The journal's file.
-    file: Arc<dyn File>,
+    files: OpenFiles,
     /// The journal's folder.
     path: std::path::PathBuf,
     superblock: file::Superblock,
@@ -189,7 +189,7 @@ impl JournalParts {
             disk.sync_dir(&path)?;
             Ok(formatted)
         };
-        let (file, superblock) = format().map_err(|source| {
+        let (files, superblock) = format().map_err(|source| {
             // Remove the folder: without a journal, it would only keep Apache Kafka from starting.
             let _ = folder::remove(disk, dir);
             StorageError::io(&path, source)
@@ -199,7 +199,7 @@ impl JournalParts {
         let session = superblock.session;
         let durable = Lsn(superblock.tail_lsn - 1);
         let written = WrittenBlocks::default();
-        Ok(JournalParts { file, path, superblock, ring, written, session, durable, failure: None })
+        Ok(JournalParts { files, path, superblock, ring, written, session, durable, failure: None })
     }
 }
 
@@ -234,15 +234,15 @@ impl FoundJournal {
         let FoundJournal { recovered, superblock, path: found } = self;
         let path = dir.join(JOURNAL_DIR);
 
-        let opened = disk.open(&found, OpenMode::DirectSync);
+        let opened = OpenFiles::open(disk, &found);
         // A kill can have interrupted the start that created the file, before it flushed the name.
-        let opened = opened.and_then(|file| disk.sync_dir(&path).map(|()| file));
-        let file = opened.map_err(|source| StorageError::io(&path, source))?;
+        let opened = opened.and_then(|files| disk.sync_dir(&path).map(|()| files));
+        let files = opened.map_err(|source| StorageError::io(&path, source))?;
 
         let durable = Lsn(recovered.marks.last().map_or(superblock.tail_lsn - 1, |mark| mark.last_lsn));
         let mut ring = Ring::with(recovered.ring_bytes, &superblock, recovered.marks);
         ring.anchor = recovered.anchor;
-        let failure = match clear_leftovers(&*file, &ring, &recovered.leftovers) {
+        let failure = match clear_leftovers(&*files.checkpoints, &ring, &recovered.leftovers) {
             Ok(()) => None,
             Err(source) if is_full(source.kind()) => Some((StorageError::io(&path, source), recovered.leftover_lsn)),
             Err(source) => return Err(StorageError::io(&path, source)),
@@ -251,7 +251,7 @@ impl FoundJournal {
         let session = recovered.next_session;
         let mut written = WrittenBlocks::default();
         written.suspect_all(ring.end(), durable);
-        Ok(JournalParts { file, path, superblock, ring, written, session, durable, failure })
+        Ok(JournalParts { files, path, superblock, ring, written, session, durable, failure })
     }
 }
 
@@ -272,19 +272,20 @@ fn clear_leftovers(file: &dyn File, ring: &Ring, newest_first: &[u64]) -> std::i
 }
 
 impl Journal {
+    /// Gives `work` the file of the checkpoints. The writer has [its own](OpenFiles).
     fn with_file<T>(&self, work: impl FnOnce(&dyn File) -> std::io::Result<T>) -> std::io::Result<T> {
-        let file = self.file.load_full().ok_or(std::io::ErrorKind::NotFound)?;
-        work(&**file)
+        let files = self.files.load_full().ok_or(std::io::ErrorKind::NotFound)?;
+        work(&*files.checkpoints)
     }
 
     /// Closes the file before its removal. FUSE and NFS only rename an open file, so its folder would not be empty.
     pub(crate) fn close_file(&self) {
-        self.file.store(None);
+        self.files.store(None);
     }
 
     /// Creates the journal. The caller must then start a thread with [`run`](Journal::run).
     pub(crate) fn new(parts: JournalParts, limits: JournalLimits, callbacks: JournalCallbacks) -> Journal {
-        let JournalParts { file, path, superblock, ring, written, session, durable, failure } = parts;
+        let JournalParts { files, path, superblock, ring, written, session, durable, failure } = parts;
         let released = AtomicU64::new(superblock.tail_lsn - 1);
         let ring = RingState {
             ring,
@@ -299,9 +300,9 @@ impl Journal {
             closing: false,
         };
 
-        let writer = JournalWriter::new(file.is_direct());
+        let writer = JournalWriter::new(files.frames.is_direct());
         let journal = Journal {
-            file: ArcSwapOption::from_pointee(file),
+            files: ArcSwapOption::from_pointee(files),
             path,
             limits,
             writer: Mutex::new(writer),

@@ -176,8 +176,7 @@ impl Journal {
 
     /// Returns `None` if the operating system has no further thread, or does not open the ring.
     fn start_frame_thread(self: &Arc<Self>, disk: &dyn Disk, clock: &Arc<dyn Clock>) -> Option<FrameThread> {
-        // Some file systems use the page cache despite direct I/O. Linux reports its errors once for each open file, so
-        // with a shared one, a write could take away the error of another.
+        // `OpenFiles` explains why each thread needs its own.
         let file = disk.open(&self.path.join(JOURNAL_RING), OpenMode::DirectSync).ok()?;
         let (journal, clock) = (Arc::clone(self), Arc::clone(clock));
         let (frames, receiver) = threads::channel();

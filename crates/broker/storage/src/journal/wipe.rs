@@ -134,8 +134,9 @@ impl Journal {
         assert!(state.ring.is_free(&chunk), "a wipe would overwrite a live frame");
         drop(state);
 
-        self.with_file(|file| file::write_zeroes(file, chunk.start, chunk.end))
-            .map_err(|source| StorageError::io(&self.path, source))?;
+        let files = self.files.load_full().ok_or(StorageError::Closed)?;
+        let zeroed = file::write_zeroes(&*files.frames, chunk.start, chunk.end);
+        zeroed.map_err(|source| StorageError::io(&self.path, source))?;
         self.ring.lock().written.set(chunk, BLANK);
         Ok(true)
     }

@@ -255,7 +255,7 @@ impl Journal {
         let layout = Layout::new(group.payload_bytes(), self.ring_usage().1);
         self.wait_for_space(layout, group.is_essential())?;
 
-        let file = self.file.load_full().ok_or(StorageError::Closed)?;
+        let files = self.files.load_full().ok_or(StorageError::Closed)?;
         let mut begun = clock.monotonic();
         group.fill(frame, layout.frame_payload_bytes, |frame, continues| {
             let mut state = self.ring.lock();
@@ -265,7 +265,7 @@ impl Journal {
             let placed = state.place(group, frame.payload_bytes(), continues, 0);
             drop(state);
 
-            self.write_frame(&**file, group, frame, placed, clock)?;
+            self.write_frame(&*files.frames, group, frame, placed, clock)?;
             let ended = clock.monotonic();
             let has_successor = !self.queue.lock().entries.is_empty();
             window.note_finished(Write { begun, ended, began_alone: true, has_successor });

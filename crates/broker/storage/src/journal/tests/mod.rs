@@ -8,12 +8,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use host::sim::{ManualClock, SeededRandom, SimDisk};
-use host::{Clock, Disk, OpenMode, threads};
+use host::{Clock, Disk, File, OpenMode, threads};
 use protocol::Uuid;
 use protocol::compression::Compression;
 use protocol::records::BatchBuilder;
 
-use super::file::RING_START;
+use super::file::{OpenFiles, RING_START};
 use super::frame::{FrameHeader, HEADER_BYTES};
 use super::{
     Entry, EntryKind, FoundJournal, Journal, JournalCallbacks, JournalLimits, JournalParts, Owner, RecoveredJournal,
@@ -205,4 +205,30 @@ fn a_superblock_that_was_lost_is_stored_again_with_the_start_of_an_entry() {
         let limits = JournalLimits { ring_bytes_min: 0, ring_bytes_max: 0, queue_bytes_max: 0 };
         Journal::new(parts, limits, no_callbacks()).upgrade().unwrap();
     }
+}
+
+/// Returns a journal in which `choose` selects an open file that refuses each write.
+fn with_read_only(disk: &SimDisk, choose: fn(&mut OpenFiles) -> &mut Arc<dyn File>) -> Arc<Journal> {
+    let limits = JournalLimits { ring_bytes_min: RING_BYTES, ring_bytes_max: 1 << 20, queue_bytes_max: 1 << 20 };
+    let mut parts = JournalParts::format(disk, Path::new(DIR), &SeededRandom::new(1), &limits).unwrap();
+    assert!(!Arc::ptr_eq(&parts.files.frames, &parts.files.checkpoints));
+    *choose(&mut parts.files) = disk.open(Path::new(RING), OpenMode::Read).unwrap();
+    Arc::new(Journal::new(parts, limits, no_callbacks()))
+}
+
+#[sim::test]
+fn a_checkpoint_cannot_take_the_error_of_a_frame_because_they_share_no_open_file() {
+    let journal = with_read_only(&SimDisk::new(), |files| &mut files.frames);
+    journal.grow().unwrap();
+    journal.renew_superblocks(1).unwrap();
+
+    let disk = SimDisk::new();
+    let journal = with_read_only(&disk, |files| &mut files.checkpoints);
+    let running = journal.clone();
+    let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(1));
+    let writer = threads::spawn("yeoul-journal", move || running.run(&disk, &clock)).unwrap();
+    journal.wait_durable(journal.submit(append(0, 10)).unwrap()).unwrap();
+    assert!(journal.grow().is_err());
+    journal.stop(false);
+    writer.join().unwrap();
 }
