@@ -31,7 +31,7 @@ use super::erasures::Erasures;
 use super::events::{Event, Events};
 use super::features::{Feature, any_of};
 use super::groups::Groups;
-use super::layout::{Layout, rack};
+use super::layout::Layout;
 use super::lookups::Lookups;
 use super::node::ip;
 use super::outcomes::{Outcomes, TransactionReader};
@@ -368,7 +368,7 @@ impl Clients {
         let mut position = Position::new(self, partition);
         while self.continues_after(600).await {
             if self.random.below(8) == 0 {
-                position.rack = self.any_of(&[String::new(), rack(self.any_broker())]);
+                position.rack = self.any_of(&[String::new(), self.layout.rack(self.any_broker())]);
                 position.follower = None;
                 position.is_read_committed = self.random.below(2) == 0;
             }
@@ -382,7 +382,7 @@ impl Clients {
         while self.continues_after(2_000).await {
             let partition = self.any_partition();
             let mut position = Position::new(self, partition);
-            position.rack = self.any_of(&[String::new(), rack(self.any_broker())]);
+            position.rack = self.any_of(&[String::new(), self.layout.rack(self.any_broker())]);
             while position.offset < self.history.end_offset(partition) && self.continues_after(100).await {
                 connections.retry(async |connections| position.fetch(connections, partition).await).await;
             }

@@ -89,7 +89,7 @@ impl Cluster<'_> {
             let is_wanted =
                 |path: &PathBuf| topics.iter().any(|topic| path.to_string_lossy().contains(&format!("/{topic}-0/")));
             let mut found = Vec::new();
-            for path in segments(node).filter(is_wanted).filter(|_| self.layout.witness != Some(node.id)) {
+            for path in segments(node).filter(is_wanted).filter(|_| !self.layout.is_witness(node.id)) {
                 let mut position = 0;
                 for batch in batches(&read(node, &path).unwrap_or_default()) {
                     found.extend((batch.len() > HEADER_BYTES).then(|| (path.clone(), position, batch.to_vec())));

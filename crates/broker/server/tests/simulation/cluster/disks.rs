@@ -37,7 +37,7 @@ impl Cluster<'_> {
     /// Whether the brokers have removed the logs of all replicas that moved away, and have ended all moves between
     /// their directories. A witness must have discarded all logs.
     pub(super) fn only_replicas_have_logs(&self) -> bool {
-        let witness = self.nodes.iter().filter(|node| self.layout.witness == Some(node.id));
+        let witness = self.nodes.iter().filter(|node| self.layout.is_witness(node.id));
         self.staying_brokers().chain(witness).all(|node| {
             let entries = node.config.node.log_dirs.iter().flat_map(|path| node.disk.list(path).unwrap_or_default());
             let folders: Vec<String> = entries.map(|entry| entry.name).collect();

@@ -49,8 +49,11 @@ pub enum Fault {
     RestoredSnapshot,
     /// The replicas of the topic with unclean elections are down one after the other.
     AlternatingReplicas,
-    /// The two brokers beside a witness fail one after the other.
+    /// The two brokers or zones beside a witness fail one after the other.
     Relay,
+    /// The nodes of a zone reach only each other and the clients.
+    ZoneCut,
+    ZonePowerFailure,
     StoreOutage,
     /// Another fault begins before or after a request to the store, or during a commit.
     AtStoreStep,
@@ -90,11 +93,13 @@ pub fn choose_faults(random: &SeededRandom, layout: &Layout) -> Vec<Fault> {
     let chosen = FAULTS.into_iter().filter(|_| random.below(2) == 0);
     let alternations = layout.features.has(Feature::UncleanElections).then_some((Fault::AlternatingReplicas, 5));
     let of_store = layout.features.has_store().then_some([(Fault::StoreOutage, 12), (Fault::AtStoreStep, 12)]);
+    let of_zones = layout.has_zones.then_some([(Fault::ZoneCut, 12), (Fault::ZonePowerFailure, 6)]);
     let faults = chosen
         .chain(alternations)
         .chain(layout.witness.map(|_| (Fault::Relay, 8)))
         .chain(can_restore_broker(layout).then_some((Fault::RestoredSnapshot, 12)))
         .chain(of_store.into_iter().flatten())
+        .chain(of_zones.into_iter().flatten())
         .flat_map(|(fault, frequency)| vec![fault; frequency]);
     faults.chain([Fault::Kill]).collect()
 }
@@ -171,6 +176,12 @@ impl Cluster<'_> {
             Fault::RottenBatch => self.rot_batch(index),
             Fault::AlternatingReplicas => return self.alternate_replicas(),
             Fault::Relay => return self.relay(),
+            Fault::ZoneCut => self.cut_zone(id, until),
+            Fault::ZonePowerFailure => {
+                for id in self.layout.zone_of(id) {
+                    self.lose_power(id as usize - 1, until);
+                }
+            }
             Fault::StoreOutage => self.disturb_store(id, until),
             Fault::AtStoreStep => {
                 let fault = self.await_store_step(id);

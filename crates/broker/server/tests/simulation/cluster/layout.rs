@@ -78,6 +78,12 @@ pub struct Layout {
     pub brokers: RangeInclusive<i32>,
     /// One of the initial voters.
     pub witness: Option<i32>,
+    /// A witness without a vote. Its id follows those of the brokers.
+    second_witness: Option<i32>,
+    /// Whether the even and the odd brokers each share a zone. The witnesses have a third.
+    pub has_zones: bool,
+    /// The replication factor of new topics.
+    replicas: usize,
     /// Whether the voters are in the metadata log (KIP-853) and not in the settings.
     has_logged_voters: bool,
     snapshot_bytes: u64,
@@ -88,14 +94,21 @@ pub struct Layout {
 }
 
 impl Layout {
-    pub fn new(random: &SeededRandom, has_witness: bool) -> Layout {
+    pub fn new(random: &SeededRandom, has_witness: bool, has_zones: bool) -> Layout {
         let (controllers, brokers) = ROLES[random.below(ROLES.len() as u64) as usize].clone();
         let features = Features::new(random);
         let has_logged_voters = random.below(2) == 0;
         // The check of unclean elections reads the whole metadata log.
         let has_snapshots = !features.has(Feature::UncleanElections) && random.below(5) < 2;
         let snapshot_bytes = if has_snapshots { 1_000 } else { 1 << 20 };
-        let roles = if has_witness { Layout::with_witness() } else { Layout::of(controllers, brokers) };
+        let roles = if has_zones {
+            let zones = Layout::with_zones(4 + 2 * random.below(2) as i32, 2 + random.below(2) as usize);
+            if has_logged_voters { zones.with_second_witness() } else { zones }
+        } else if has_witness {
+            Layout::with_witness()
+        } else {
+            Layout::of(controllers, brokers)
+        };
         let layout = Layout { has_logged_voters, snapshot_bytes, features, ..roles };
         if random.below(3) == 0 { layout } else { layout.with_changes(random) }
     }
@@ -107,6 +120,9 @@ impl Layout {
             controllers,
             brokers,
             witness: None,
+            second_witness: None,
+            has_zones: false,
+            replicas: 3,
             has_logged_voters: false,
             snapshot_bytes: 1 << 20,
             has_default_timeouts: false,
@@ -116,17 +132,48 @@ impl Layout {
     }
 
     pub fn with_witness() -> Layout {
-        Layout { witness: Some(1), ..Layout::of(1..=3, 2..=3) }
+        Layout { witness: Some(1), replicas: 2, ..Layout::of(1..=3, 2..=3) }
+    }
+
+    pub fn with_zones(brokers: i32, replicas: usize) -> Layout {
+        Layout { has_zones: true, brokers: 2..=brokers + 1, replicas, ..Layout::with_witness() }
+    }
+
+    pub fn with_second_witness(self) -> Layout {
+        Layout { second_witness: Some(self.brokers.end() + 1), has_logged_voters: true, ..self }
+    }
+
+    pub fn is_witness(&self, id: i32) -> bool {
+        [self.witness, self.second_witness].contains(&Some(id))
+    }
+
+    pub fn rack(&self, id: i32) -> String {
+        match self.has_zones {
+            true if self.is_witness(id) => "witnesses".to_owned(),
+            true => format!("zone-{}", id % 2),
+            false => format!("rack-{id}"),
+        }
+    }
+
+    /// Returns the nodes in the rack of this node.
+    pub fn zone_of(&self, id: i32) -> Vec<i32> {
+        self.ids().filter(|other| self.rack(*other) == self.rack(id)).collect()
     }
 
     /// Returns the replication factor of new topics.
     pub fn replicas(&self) -> usize {
-        if self.witness.is_some() { 2 } else { 3 }
+        self.replicas
     }
 
     fn with_changes(mut self, random: &SeededRandom) -> Layout {
-        let (first, last) = self.brokers.clone().into_inner();
-        let joining = (last < 5 && random.below(2) == 0).then_some(last + 1);
+        let (first, mut last) = self.brokers.clone().into_inner();
+        let joining = if self.has_zones {
+            // The zones are equal only after the last broker has joined.
+            last -= 1;
+            Some(last + 1)
+        } else {
+            (last < 5 && random.below(2) == 0).then_some(last + 1)
+        };
         let changes_voters = self.has_logged_voters;
         let reduces_redundancy = random.below(2) == 0;
         self.changes = Changes { moves_replicas: true, changes_voters, reduces_redundancy, joining, leaving: None };
@@ -155,7 +202,7 @@ impl Layout {
     }
 
     pub fn ids(&self) -> RangeInclusive<i32> {
-        1..=*self.brokers.end()
+        1..=self.second_witness.unwrap_or(*self.brokers.end())
     }
 
     /// Whether the cluster survives the loss of this node's disk.
@@ -179,8 +226,9 @@ impl Layout {
         let mut properties =
             Properties::from_iter([&world::SETTINGS, SETTINGS, timeouts, &self.features.settings, settings].concat());
         let broker = self.brokers.contains(&id).then_some(("broker", "PLAINTEXT", BROKER_PORT));
-        let controller = self.is_controller(id).then_some(("controller", "CONTROLLER", CONTROLLER_PORT));
-        let witness = (self.witness == Some(id)).then_some(("witness", "PLAINTEXT", BROKER_PORT));
+        let controller =
+            (self.is_controller(id) || self.is_witness(id)).then_some(("controller", "CONTROLLER", CONTROLLER_PORT));
+        let witness = self.is_witness(id).then_some(("witness", "PLAINTEXT", BROKER_PORT));
         let roles = || broker.or(witness).into_iter().chain(controller);
         for topic in ["default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic"] {
             properties.set(format!("{topic}.replication.factor"), self.replicas().to_string());
@@ -190,7 +238,7 @@ impl Layout {
             if broker.is_some() { self.features.directories().join(",") } else { world::DATA.to_owned() },
         );
         properties.set("node.id", id.to_string());
-        properties.set("broker.rack", rack(id));
+        properties.set("broker.rack", self.rack(id));
         properties.set("process.roles", list(roles().map(|(role, ..)| role.to_owned())));
         properties.set("listeners", list(roles().map(|(_, name, port)| format!("{name}://{}:{port}", ip(id)))));
         properties.set("metadata.log.max.record.bytes.between.snapshots", self.snapshot_bytes.to_string());
@@ -206,10 +254,6 @@ impl Layout {
 
 pub fn controller_endpoint(id: i32) -> Endpoint {
     Endpoint { name: "CONTROLLER".to_owned(), host: ip(id).to_string(), port: CONTROLLER_PORT }
-}
-
-pub fn rack(id: i32) -> String {
-    format!("rack-{id}")
 }
 
 fn list(items: impl Iterator<Item = String>) -> String {

@@ -48,6 +48,7 @@ mod transactions;
 mod unclean;
 mod voters;
 mod witness;
+mod zones;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -101,7 +102,8 @@ fn simulate_registry(seed: u64, settings: &[(&str, &str)]) -> Run {
 
 fn layout_of(seed: u64) -> Layout {
     let has_witness = seed % 4 == 3 || std::env::var_os("WITNESS").is_some();
-    let mut layout = Layout::new(&SeededRandom::new(!seed), has_witness);
+    let has_zones = (seed % 8 == 7 && std::env::var_os("WITNESS").is_none()) || std::env::var_os("ZONES").is_some();
+    let mut layout = Layout::new(&SeededRandom::new(!seed), has_witness, has_zones);
     layout.has_default_timeouts = seed % 7 >= 5 || std::env::var_os("PINGS").is_some();
     layout.features.enable_switches(&SeededRandom::new(seed.rotate_left(21) ^ 0x5eed));
     if seed % 3 == 1 || std::env::var_os("ERASURES").is_some() {

@@ -20,7 +20,7 @@ use super::voters;
 use crate::clients::TOPIC;
 
 const REPLICAS_MAX: usize = 4;
-/// A target can contain a broker that has not joined yet, and a move can end before its cancellation.
+/// A target can contain a broker that has not joined yet, or lack a zone. A move can end before its cancellation.
 const REFUSALS: [ErrorCode; 2] = [ErrorCode::InvalidReplicaAssignment, ErrorCode::NoReassignmentInProgress];
 
 pub async fn run(mut connections: Connections<'_>) {
@@ -85,8 +85,9 @@ pub async fn add_spare(connections: &mut Connections<'_>, (topic, number): (&str
 
     let partitions = connections.metadata(clients.any_broker(), topic).await?;
     let replicas = &partitions.iter().find(|known| known.partition_index == number)?.replica_nodes;
-    let (mut target, others): (Vec<i32>, Vec<i32>) =
+    let (mut target, mut others): (Vec<i32>, Vec<i32>) =
         clients.layout.staying_brokers().partition(|id| replicas.contains(id));
+    others.sort_by_key(|other| target.iter().any(|id| clients.layout.rack(*id) == clients.layout.rack(*other)));
     let missing = clients.layout.replicas().saturating_sub(target.len());
     target.extend(others.into_iter().take(missing));
     reassign(connections, (topic, number), Some(target)).await

@@ -35,7 +35,7 @@ impl Cluster<'_> {
         let clients = self.clients;
         let id = self.nodes[index].id;
         let partition = partition_of(segment).expect("a damaged segment belongs to a partition");
-        if !self.is_compacted(partition.0) || self.layout.witness == Some(id) {
+        if !self.is_compacted(partition.0) || self.layout.is_witness(id) {
             return;
         }
 

@@ -135,7 +135,7 @@ impl Cluster<'_> {
         let stored = headers(&whole);
         let mut damaged = whole.clone();
         kind.apply(&mut damaged, &often_last(&stored, random)?.1, random);
-        if flips_offset && self.layout.witness == Some(node.id) && moves_into_gap(&path, &stored[0].0, &damaged) {
+        if flips_offset && self.layout.is_witness(node.id) && moves_into_gap(&path, &stored[0].0, &damaged) {
             return None;
         }
         let hit = Vec::from_iter(stored.iter().filter(|(_, at)| whole[at.clone()] != damaged[at.clone()]));
@@ -171,7 +171,7 @@ impl Cluster<'_> {
             let mut files = segments_beside(other, segment).filter_map(|path| read(other, &path));
             files.any(|bytes| headers(&bytes).iter().any(follows))
         };
-        let others = self.nodes.iter().filter(|other| other.id != node.id && self.layout.witness != Some(other.id));
+        let others = self.nodes.iter().filter(|other| other.id != node.id && !self.layout.is_witness(other.id));
         others.filter(has_copy).count() + 1 >= self.layout.replicas()
     }
 }

@@ -166,10 +166,11 @@ impl Cluster<'_> {
     fn outage(&mut self, fault: Fault, victim: i32, duration: Duration) -> Duration {
         let start = uptime();
         let brokers = self.layout.brokers.clone();
+        let absent = self.layout.zone_of(victim);
         self.begin(fault, victim as usize - 1, duration);
         self.with_client(async |client| {
             for partition in 0..brokers.clone().count() as i32 {
-                for broker in brokers.clone().filter(|id| *id != victim).cycle() {
+                for broker in brokers.clone().filter(|id| !absent.contains(id)).cycle() {
                     if write(client, broker, partition, -1).await == Some(ErrorCode::None) {
                         break;
                     }
@@ -216,6 +217,20 @@ fn a_silent_broker_beside_a_witness_is_replaced_within_three_seconds() {
     scenario(Layout::with_witness(), &[], |cluster| {
         cluster.check_replacement(Fault::PowerFailure, false);
         cluster.check_replacement(Fault::Pause, true);
+    });
+}
+
+#[test]
+fn a_cut_zone_is_replaced_within_five_seconds_also_if_it_has_the_active_controller() {
+    scenario(Layout::with_zones(4, 3), &[], |cluster| {
+        cluster.settle();
+        while cluster.layout.is_witness(cluster.controller()) {
+            cluster.restart(cluster.controller() as usize - 1);
+            cluster.settle();
+        }
+        let outage = cluster.outage(Fault::ZoneCut, cluster.controller(), 6 * SECOND);
+        println!("the zone of the active controller: {outage:?}");
+        assert!(outage <= 5 * SECOND, "the writes resume after {outage:?}");
     });
 }
 

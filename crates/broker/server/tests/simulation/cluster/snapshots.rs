@@ -39,7 +39,7 @@ impl Cluster<'_> {
         }
         if layout.is_controller(id) {
             self.restore_controller(index);
-        } else {
+        } else if can_restore_broker(layout) {
             let shuffled = |cluster: &Self| {
                 let mut brokers = Vec::from_iter(
                     layout.brokers.clone().filter(|id| !layout.is_controller(*id)).map(|id| id as usize - 1),
@@ -111,7 +111,8 @@ impl Cluster<'_> {
 
 /// Whether a broker without the role of a controller can return from a snapshot. Few layouts allow that.
 pub(super) fn can_restore_broker(layout: &Layout) -> bool {
-    survives_restore(layout) && layout.brokers.clone().any(|id| !layout.is_controller(id))
+    // A witness cannot recognize a restored broker.
+    survives_restore(layout) && layout.witness.is_none() && layout.brokers.clone().any(|id| !layout.is_controller(id))
 }
 
 /// A new replica is not in sync, and the topic with unclean elections has `min.insync.replicas=1`.

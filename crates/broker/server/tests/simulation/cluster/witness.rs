@@ -18,16 +18,16 @@ use super::layout::Layout;
 use crate::world::DATA;
 
 /// The indexes of the nodes.
-const WITNESS: usize = 0;
-const BROKERS: [usize; 2] = [1, 2];
+pub(super) const WITNESS: usize = 0;
+pub(super) const BROKERS: [usize; 2] = [1, 2];
 
 impl Cluster<'_> {
-    /// One broker is away, and the other one fails at about the time of its return. The witness can lose power while it
+    /// One broker or zone is away, and the other one fails at about the time of its return. The witness can lose power while it
     /// creates or discards its logs. Returns the time at which the second broker returns.
     pub(super) fn relay(&mut self) -> Duration {
         let first = self.below(2);
         let absence = Duration::from_secs(3) + self.random_duration(3_000);
-        self.kill(BROKERS[first], uptime() + absence + self.random_duration(1_000));
+        self.kill_zone(BROKERS[first], uptime() + absence + self.random_duration(1_000));
         let end = self.clients.history.end_offset(0);
         self.threaten_witness();
         self.run_for(absence);
@@ -35,10 +35,9 @@ impl Cluster<'_> {
         self.run_for(self.random_duration(2_000));
         let until = uptime() + self.random_duration(6_000);
         if self.below(3) == 0 {
-            self.replace(BROKERS[1 - first], until)
-        } else {
-            self.kill(BROKERS[1 - first], until)
+            self.replace(BROKERS[1 - first], until);
         }
+        self.kill_zone(BROKERS[1 - first], until);
         self.threaten_witness();
         until
     }
@@ -51,7 +50,7 @@ impl Cluster<'_> {
     }
 
     /// Waits for more records than can be on their way.
-    fn await_writes(&mut self) {
+    pub(super) fn await_writes(&mut self) {
         let end = self.clients.history.end_offset(0) + 10;
         self.run_until("the partition takes writes", |cluster| cluster.clients.history.end_offset(0) > end);
     }
