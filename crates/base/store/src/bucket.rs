@@ -70,6 +70,11 @@ impl Bucket {
         self.first_write.get_or_init(|| async { _ = self.keeps_versions().await }).await;
     }
 
+    fn listed(&self, object: &object_store::ObjectMeta) -> Option<ListedObject> {
+        let parts = object.location.prefix_match(&self.prefix)?;
+        Some(ListedObject { key: Path::from_iter(parts).into(), bytes: object.size })
+    }
+
     fn path(&self, key: &str) -> Result<Path, StoreError> {
         Ok(self.prefix.parts().chain(relative(key)?.parts()).collect())
     }
@@ -148,10 +153,16 @@ impl Store for Bucket {
         let mut objects = self.objects.list(Some(&self.path(prefix)?));
         let mut listed = Vec::new();
         while let Some(object) = self.call(prefix, 0, objects.try_next()).await? {
-            if let Some(parts) = object.location.prefix_match(&self.prefix) {
-                listed.push(ListedObject { key: Path::from_iter(parts).into(), bytes: object.size });
-            }
+            listed.extend(self.listed(&object));
         }
+        listed.sort();
+        Ok(listed)
+    }
+
+    async fn files(&self, prefix: &str) -> Result<Vec<ListedObject>, StoreError> {
+        let found =
+            self.call(prefix, PENDING_BYTES, self.objects.list_with_delimiter(Some(&self.path(prefix)?))).await?;
+        let mut listed = Vec::from_iter(found.objects.iter().filter_map(|object| self.listed(object)));
         listed.sort();
         Ok(listed)
     }

@@ -124,7 +124,7 @@ impl Store for Directory {
         let mut listed = Vec::new();
         while let Some(folder) = folders.pop() {
             for (name, bytes) in self.call(&folder, |_, path| entries(path)).await? {
-                let key = if folder.is_empty() { name } else { format!("{folder}/{name}") };
+                let key = key_in(&folder, name);
                 match bytes {
                     Some(bytes) => listed.push(ListedObject { key, bytes }),
                     None => folders.push(key),
@@ -133,6 +133,14 @@ impl Store for Directory {
         }
         listed.sort();
         Ok(listed)
+    }
+
+    async fn files(&self, prefix: &str) -> Result<Vec<ListedObject>, StoreError> {
+        let folder = String::from(relative(prefix)?);
+        let entries = self.call(&folder, |_, path| entries(path)).await?.into_iter();
+        Ok(entries
+            .filter_map(|(name, bytes)| Some(ListedObject { key: key_in(&folder, name), bytes: bytes? }))
+            .collect())
     }
 
     async fn folders(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
@@ -248,6 +256,10 @@ impl Root {
         }
         Ok(())
     }
+}
+
+fn key_in(folder: &str, name: String) -> String {
+    if folder.is_empty() { name } else { format!("{folder}/{name}") }
 }
 
 fn sync_folder(folder: &Path) -> io::Result<()> {

@@ -94,6 +94,14 @@ pub trait Store: Send + Sync {
     /// It includes the unfinished files of a directory, so that callers can delete them.
     async fn list(&self, prefix: &str) -> Result<Vec<ListedObject>, StoreError>;
 
+    /// Like [`Store::list`], without the objects in the prefix's folders.
+    async fn files(&self, prefix: &str) -> Result<Vec<ListedObject>, StoreError> {
+        let folder = prefix.trim_end_matches('/');
+        let mut listed = self.list(prefix).await?;
+        listed.retain(|it| it.key.rsplit_once('/').map_or("", |(parent, _)| parent) == folder);
+        Ok(listed)
+    }
+
     /// Returns the sorted names of the folders directly below a prefix, without the prefix.
     async fn folders(&self, prefix: &str) -> Result<Vec<String>, StoreError>;
 

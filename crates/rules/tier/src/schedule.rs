@@ -1,6 +1,9 @@
 //! When a leader lists its folder, and when it drops expired objects. All times are uptimes in milliseconds.
 
+use std::time::Duration;
+
 const SWEEP_PAUSE_MS_MAX: i64 = 86_400_000;
+const ITEMS_PER_SCAN_PAUSE: usize = 1000;
 
 /// The timers of one leadership.
 #[derive(Debug, Default)]
@@ -52,6 +55,12 @@ impl Schedule {
         self.trimmed = start;
         self.raised = None;
     }
+}
+
+/// Returns the pause of a job that visits this many topics or partitions. It grows by `pause` for each thousand, so the
+/// job's share of the CPU has a limit. Otherwise the cost of a first backup would grow with the square of its size.
+pub fn scan_pause(pause: Duration, count: usize) -> Duration {
+    pause.saturating_mul(u32::try_from(1 + count / ITEMS_PER_SCAN_PAUSE).unwrap_or(u32::MAX))
 }
 
 /// Returns the pause after a round: the task interval, or a backoff that doubles with each consecutive failure.

@@ -33,6 +33,8 @@ async fn objects_are_replaced_read_listed_and_deleted_with_their_folders() {
     assert!(matches!(store.get("t/../../a").await, Err(StoreError::Invalid(_))));
     assert_eq!(store.get("t/2/a").await, Err(StoreError::NotFound("t/2/a".into())));
     assert_eq!(store.list("t/1/").await.unwrap(), [ListedObject { key: "t/1/a".into(), bytes: 6 }]);
+    assert_eq!(store.files("t/1/").await, store.list("t/1").await);
+    assert_eq!(store.files("t").await.unwrap(), []);
     assert_eq!(store.folders("t").await.unwrap(), ["1", "10"]);
     store.delete(&["t/1/a", "t/10/a", "t/2/a"].map(String::from)).await.unwrap();
     assert_eq!(fs::read_dir(root).unwrap().count(), 0);

@@ -11,8 +11,8 @@ use config::keys::topic::{
 use metadata::{ConfigResource, Image, Topic};
 use protocol::Uuid;
 use protocol::messages::{
-    ErasureRecord, KeptTopic, RestoreTierRequest, RestoredPartition, RestoredSetting, TierGroup, TierGroups,
-    TierMetadata, TierPoint, TierPointer, TierSchemaRecord, TierSchemas,
+    ErasureRecord, KeptTopic, RestoreTierRequest, RestoredPartition, RestoredSetting, TierGroup, TierGroupOffset,
+    TierGroups, TierMetadata, TierPoint, TierPointer, TierSchemaRecord, TierSchemas,
 };
 use protocol::records::{UNSEEN, key_hash};
 use registry::backup::Compacted;
@@ -254,16 +254,19 @@ impl Source {
         let generation = self.image.tiers.generation(topic.id).unwrap_or_default();
         backed_up.extend(self.groups_in(&folder(&self.cluster_id, old_id, generation), damage).await?);
 
-        let mut by_id = BTreeMap::new();
-        for mut group in backed_up {
-            group.offsets.retain(|it| it.topic_id == old_id);
-            for offset in &mut group.offsets {
-                offset.topic = topic.name.to_string();
-                offset.topic_id = topic.id;
+        // The start offsets of a share group come from several coordinators. For each partition, the last one counts.
+        let mut by_id = BTreeMap::<String, BTreeMap<i32, TierGroupOffset>>::new();
+        for group in backed_up {
+            let offsets = by_id.entry(group.group_id).or_default();
+            for old in group.offsets.into_iter().filter(|it| it.topic_id == old_id) {
+                offsets.insert(
+                    old.partition,
+                    TierGroupOffset { topic: topic.name.to_string(), topic_id: topic.id, ..old },
+                );
             }
-            by_id.insert(group.group_id.clone(), group);
         }
-        Ok(by_id.into_values().collect())
+        let groups = by_id.into_iter();
+        Ok(groups.map(|(group_id, offsets)| TierGroup { group_id, offsets: offsets.into_values().collect() }).collect())
     }
 
     async fn groups_in(&self, folder: &Folder, damage: &mut Vec<String>) -> Result<Vec<TierGroup>, Fault> {
@@ -450,7 +453,7 @@ pub(super) fn misses_spellings(erasure: &ErasureRecord, copy: &KeptTopic) -> boo
 }
 
 async fn newest_first(store: &dyn Store, prefix: &str) -> Result<Vec<BackupName>, Fault> {
-    let mut names: Vec<_> = store.list(prefix).await?.iter().filter_map(|it| BackupName::parse(&it.key)).collect();
+    let mut names: Vec<_> = store.files(prefix).await?.iter().filter_map(|it| BackupName::parse(&it.key)).collect();
     names.sort_by(|a, b| b.cmp(a));
     Ok(names)
 }

@@ -18,6 +18,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use store::{Store, StoreError};
 use tier::Folder;
+use tier::schedule::scan_pause;
 use tokio::time::{Instant, sleep};
 
 use super::Failure;
@@ -96,6 +97,8 @@ pub(super) struct Target {
     backup_id: Uuid,
     /// The size of the restored logs at the last look. It grows while replicas load their copies.
     pub(super) log_bytes: Cell<u64>,
+    /// Each look lists all logs, so the waiting topics share it.
+    next_look: Cell<Instant>,
 }
 
 /// Checks that a cluster can take a restore, and changes nothing.
@@ -161,7 +164,14 @@ impl Target {
         let url = options.extract_if(.., |(key, _)| key == "url").last().map(|(_, url)| url);
         let url = url.as_ref().unwrap_or(&described.url);
         let store = store::open(url, &options).map_err(|error| access_failure(url, &error))?;
-        Ok(Target { cluster, store, described, backup_id, log_bytes: Cell::new(0) })
+        Ok(Target {
+            cluster,
+            store,
+            described,
+            backup_id,
+            log_bytes: Cell::new(0),
+            next_look: Cell::new(Instant::now()),
+        })
     }
 
     pub(super) async fn send(&self, request: RestoreTierRequest) -> Result<RestoreTierResponse, Failure> {
@@ -257,9 +267,16 @@ impl Target {
     }
 
     async fn while_watching_logs<T>(&self, source: &Image, work: impl Future<Output = T>) -> T {
+        // A wait needs several looks before its deadline.
+        let pause = scan_pause(PROGRESS_POLL, source.topics.len()).min(self.cluster.options().retry_for / 4);
         let watch = async {
             loop {
                 sleep(PROGRESS_POLL).await;
+                if Instant::now() < self.next_look.get() {
+                    continue;
+                }
+
+                self.next_look.set(Instant::now() + pause);
                 if let Ok(disks) = disks(&mut self.cluster.share_connections()).await {
                     self.log_bytes.set(loaded_bytes(source, disks.into_values().flatten()));
                 }

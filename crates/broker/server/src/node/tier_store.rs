@@ -95,6 +95,10 @@ impl TierStore {
         self.identified(self.unchecked.list(prefix)).await
     }
 
+    pub(crate) async fn files(&self, prefix: &str) -> Result<Vec<ListedObject>, StoreError> {
+        self.identified(self.unchecked.files(prefix)).await
+    }
+
     pub(crate) async fn folders(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
         self.identified(self.unchecked.folders(prefix)).await
     }

@@ -13,6 +13,7 @@ use protocol::messages::{
 use store::StoreError;
 use tier::backup::{BackupName, Subject, is_erased_since};
 use tier::point::{self, Leadership, PATIENCE_MS};
+use tier::schedule::scan_pause;
 use tier::{Folder, seal};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -23,7 +24,7 @@ use crate::node::{LastSuccess, long_work};
 use crate::partitions::tier::upload::backup;
 use crate::schemas;
 
-/// The pause after a failed round. The caretaker also looks for new partitions this often.
+/// The pause after a failed round. The caretaker also looks for new partitions this often, or less often among thousands.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_millis(PATIENCE_MS.unsigned_abs());
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,6 +32,8 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 const COLLECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this wait for the records, a round confirms the leaders again. A shutdown must not need its quorum that long.
 const TRUST_MAX: Duration = LAST_TIME_MAX;
+/// The pause between the further confirmations.
+const CONFIRMATION_PAUSE: Duration = Duration::from_secs(1);
 /// The time for the rounds of a shutdown, and the pause between them.
 const LAST_TIME_MAX: Duration = Duration::from_secs(5);
 const LAST_PAUSE_MS: u64 = 100;
@@ -141,12 +144,13 @@ impl<'a> Caretaker<'a> {
         while runs_rounds(&node.published().image, node.id) {
             let next = Instant::now() + interval;
             let read = partitions();
+            let pause = scan_pause(RETRY_PAUSE, read.len());
             let Err(obstacle) = Box::pin(self.take_point()).await else {
                 success.record();
                 has_warned = false;
                 // A new topic, or a first copy that has ended, must not wait for a whole interval.
                 while Instant::now() < next && partitions() == read {
-                    sleep(RETRY_PAUSE.min(next.saturating_duration_since(Instant::now()))).await;
+                    sleep(pause.min(next.saturating_duration_since(Instant::now()))).await;
                 }
                 continue;
             };
@@ -158,7 +162,7 @@ impl<'a> Caretaker<'a> {
                 has_warned = true;
                 tracing::warn!(reason, "the restore point is late. `yeoul backup` shows its age");
             }
-            sleep(RETRY_PAUSE.min(interval)).await;
+            sleep(pause.min(interval)).await;
         }
     }
 
@@ -381,6 +385,7 @@ impl<'a> Round<'a> {
     /// Waits until the store has the records of all cuts. Waits only for `grace` if the point may omit the rest.
     async fn collect(&mut self, grace: Duration) -> Result<(), Obstacle> {
         let begun = Instant::now();
+        let mut trusted_until = begun + TRUST_MAX;
         loop {
             let mut waiting = BTreeSet::new();
             for reply in self.send(Step::Collect).await? {
@@ -404,7 +409,8 @@ impl<'a> Round<'a> {
             }
 
             // A former leader that has not heard of its successor would wait for ever, and so would all later rounds.
-            if begun.elapsed() >= TRUST_MAX {
+            if Instant::now() >= trusted_until {
+                trusted_until = Instant::now() + scan_pause(CONFIRMATION_PAUSE, self.leaders.len());
                 self.confirm().await?;
                 let current = point::leaders(&self.points.node.quorum.image().image);
                 self.require(|id, it| current.get(id) != Some(it), Obstacle::brief("its leader has changed"))?;

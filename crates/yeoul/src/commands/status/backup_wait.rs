@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use diagnostics::PointStatus;
 use diagnostics::advice::{BackupStatus, Check};
 use serde_json::json;
+use tier::schedule::scan_pause;
 use tokio::time::sleep;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
@@ -15,6 +16,7 @@ use super::backup::state;
 
 /// Each request makes a broker take a new sample of the cluster.
 const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(15);
 const UPLOADING: &str = "the brokers upload the newest records. That takes about a minute";
 
 /// The arguments of `backup wait`.
@@ -58,7 +60,7 @@ pub fn run(args: &BackupWaitArgs) -> Result<(), Failure> {
                 say(format_args!("Waiting for the backup: {reason}."));
                 last_reason = reason.to_owned();
             }
-            sleep(PAUSE).await;
+            sleep(scan_pause(PAUSE, backup.partitions).min(PAUSE_MAX)).await;
         }
     })
 }

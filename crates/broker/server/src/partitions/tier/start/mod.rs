@@ -42,6 +42,8 @@ pub(crate) struct Starts {
     tier: Arc<Tier>,
     /// A replica that serves without a load, or only waits for an answer, has no entry.
     states: BTreeMap<PartitionId, StartState>,
+    /// False if no state is a truncation. It spares each event of the publisher a visit of all complete loads.
+    may_have_truncation: bool,
     /// The answers of the store, while the publisher checks their partitions.
     answers: Vec<Answer>,
     /// The folders in which this process has seen a committed manifest. Local retention needs this after the start.
@@ -59,7 +61,13 @@ enum StartState {
 /// The facts.
 impl Starts {
     pub(crate) fn new(tier: &Arc<Tier>) -> Starts {
-        Starts { tier: Arc::clone(tier), states: BTreeMap::new(), answers: Vec::new(), seen_manifests: BTreeMap::new() }
+        Starts {
+            tier: Arc::clone(tier),
+            states: BTreeMap::new(),
+            may_have_truncation: false,
+            answers: Vec::new(),
+            seen_manifests: BTreeMap::new(),
+        }
     }
 
     /// Reads the present facts, and returns the step after those that are `done`. Can block on disk I/O.
@@ -183,6 +191,7 @@ impl Starts {
 
         if let Some(truncation) = planned {
             self.states.insert(replica.id, StartState::Truncating(replica.directory.clone(), truncation));
+            self.may_have_truncation = true;
         }
         Ok(())
     }
@@ -233,10 +242,15 @@ impl Starts {
     /// Fully truncates the waiting logs of one log directory, if there are any. They share their flushes, and then
     /// need another check. Blocks on disk I/O.
     pub(crate) fn truncate_logs_fully(&mut self) -> Option<Vec<(PartitionId, Result<(), AppendError>)>> {
+        if !self.may_have_truncation {
+            return None;
+        }
         let directory = self.states.values().find_map(|state| match state {
             StartState::Truncating(directory, _) => Some(directory.clone()),
             StartState::Loading(_) => None,
-        })?;
+        });
+        self.may_have_truncation = directory.is_some();
+        let directory = directory?;
 
         let mut ids = Vec::new();
         let mut truncations = Vec::new();

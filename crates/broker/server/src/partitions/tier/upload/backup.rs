@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::tier::backup::{self, BackupName, Subject};
+use ::tier::schedule::scan_pause;
 use ::tier::{Folder, seal, unseal};
 use host::threads::Mutex;
 use metadata::{Image, LeaderRecovery};
@@ -121,7 +122,7 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>, success: LastSuccess) 
             }
         }
 
-        sleep(PAUSE.min(interval)).await;
+        sleep(scan_pause(PAUSE, seen.image.topics.len()).min(interval)).await;
         // Another caretaker can replace or delete the backups.
         if stored.is_some() && !has_work(&node.published().image) {
             stored = None;
@@ -209,7 +210,7 @@ async fn read_newest(node: &Node, folder: &Folder) -> Result<NewestBackup, Store
 pub(crate) async fn delete_old(node: &Node, tier: &Tier, folder: &Folder) {
     let deleted = async {
         let store = node.tier_store()?;
-        let keys = store.list(folder.as_str()).await?.into_iter().map(|file| file.key).collect();
+        let keys = store.files(folder.as_str()).await?.into_iter().map(|file| file.key).collect();
         store.delete(&backup::garbage(keys)).await
     };
     deleted.await.unwrap_or_else(|error| tier.report(node, folder, &error.into()));
@@ -234,7 +235,7 @@ pub(crate) async fn newest_first(
     folder: &Folder,
     subject: Subject,
 ) -> Result<Vec<BackupName>, StoreError> {
-    let files = node.tier_store()?.list(folder.as_str()).await?;
+    let files = node.tier_store()?.files(folder.as_str()).await?;
     let mut names =
         Vec::from_iter(files.iter().filter_map(|file| BackupName::parse(&file.key)).filter(|it| it.subject == subject));
     names.sort_by_key(|name| Reverse(*name));

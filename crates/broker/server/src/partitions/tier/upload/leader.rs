@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use ::tier::Folder;
 use ::tier::copy::Offsets;
-use ::tier::schedule::pause_ms;
+use ::tier::schedule::{pause_ms, scan_pause};
 use ::tier::tail_backups::Backlog;
 use config::TopicConfig;
 use config::keys::broker::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS;
@@ -33,9 +33,8 @@ use crate::partitions::tier::{Quota, Tier, TierError};
 use crate::partitions::{Partition, Partitions, ServedPartitions};
 
 /// Each upload changes the metadata. The search for new leaderships visits all tiered partitions, so it pauses in
-/// between: this long for each [`TERMS_PER_PAUSE`] of its partitions.
+/// between.
 const SEARCH_PAUSE: Duration = Duration::from_millis(100);
-const TERMS_PER_PAUSE: usize = 1000;
 /// The logs whose segments the leaders examine at once. Each needs a thread.
 const SURVEYS_MAX: usize = 8;
 /// An error that usually ends by itself is reported after this many attempts.
@@ -110,6 +109,8 @@ pub(super) struct Leader {
     pub(super) progress: Arc<Mutex<Progress>>,
     /// Ends the pause of the upload loop.
     pub(super) has_work: Arc<Notify>,
+    /// Ends the wait of the tail backups for the first manifest.
+    pub(super) has_manifest: Notify,
 }
 
 /// Starts the heartbeat, the backups, the erasures and the search for leaderships. They run until the broker stops.
@@ -136,7 +137,7 @@ async fn follow_terms(node: Arc<Node>, tier: Arc<Tier>, served: Arc<ServedPartit
 
         permits = resize(&tier.leaders.operations, permits, node.config().tier.uploads_max);
         if published.get().image.tiers.topics().next().is_some() {
-            sleep(SEARCH_PAUSE * (1 + tasks.len() / TERMS_PER_PAUSE) as u32).await;
+            sleep(scan_pause(SEARCH_PAUSE, tasks.len())).await;
         }
         let Ok(()) = published.changed().await else { return };
     }
@@ -205,6 +206,7 @@ impl Leader {
             trimmed_below: AtomicI64::new(0),
             progress,
             has_work,
+            has_manifest: Notify::new(),
         };
 
         node.scheduler.spawn("tier-leader", Phase::Broker, async move {
@@ -271,6 +273,9 @@ impl Leader {
             match self.term.commit(&self.node, previous, pointer).await {
                 decided
                 @ (Ok(()) | Err(FencedLeaderEpoch | InvalidRequest | InvalidUpdateVersion | UnknownTopicId)) => {
+                    if previous.is_empty() && !pointer.manifest.is_empty() {
+                        self.has_manifest.notify_one();
+                    }
                     return decided.map_err(TierError::Commit);
                 }
                 Err(error) => _ = self.count_failure(&mut failures, &TierError::Commit(error)),

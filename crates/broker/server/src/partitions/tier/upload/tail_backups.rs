@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::last_upload::Pass;
 use super::leader::{Leader, Term, on_disk};
+use crate::node::Retry;
 use crate::partitions::Partition;
 use crate::partitions::tier::{TierError, tier_epochs};
 
@@ -25,6 +26,17 @@ use crate::partitions::tier::{TierError, tier_epochs};
 const TAIL_BACKUPS_MAX: usize = 8;
 /// A new leader checks this often whether it knows the high watermark.
 const START_PAUSE: Duration = Duration::from_millis(500);
+/// In a first backup, thousands of partitions wait for their first manifests. Each commit ends its partition's pause.
+const MANIFEST_RETRY: Retry = Retry::exponential(START_PAUSE, Duration::from_secs(30));
+
+/// How a round has ended.
+enum Outcome {
+    Complete,
+    /// The records need the partition's first manifest.
+    AwaitsManifest,
+    /// The leader does not know all committed records yet, or waits for a full copy.
+    Incomplete,
+}
 
 /// The partitions take turns after each tail backup, so that the oldest records go first.
 pub(crate) struct Turns {
@@ -61,16 +73,23 @@ struct TailBackupWriter<'a> {
 pub(super) async fn run(leader: &Leader) {
     let mut writer = TailBackupWriter { leader, end: None, skipped_end: 0, deletions: DeletionSchedule::default() };
     let mut failures = 0;
+    let mut manifest_retry = MANIFEST_RETRY;
     let is_needed = Arc::clone(&leader.progress.lock().point.needs_tail_backup);
     let mut is_for_point = false;
     loop {
         let begin = Instant::now();
         let interval = Duration::from_millis(leader.node.config().tier.backup_interval_ms);
         let pass = leader.tier.last_upload.pass();
-        let pause = match Box::pin(writer.round(pass)).await {
-            Ok(is_complete) => {
+        let outcome = Box::pin(writer.round(pass)).await;
+        let awaits_manifest = matches!(outcome, Ok(Outcome::AwaitsManifest));
+        let pause = match outcome {
+            Ok(outcome) => {
                 failures = 0;
-                if is_complete { interval } else { START_PAUSE }
+                match outcome {
+                    Outcome::Complete => interval,
+                    Outcome::AwaitsManifest => manifest_retry.pause(),
+                    Outcome::Incomplete => START_PAUSE,
+                }
             }
             Err(TierError::Gap(offset)) => {
                 leader.note_gap(offset);
@@ -82,20 +101,24 @@ pub(super) async fn run(leader: &Leader) {
             }
         };
 
+        if awaits_manifest {
+            manifest_retry.back_off();
+        }
+
         // The next point asks after one interval. Without this slack, the timer would often store just before that.
         let slack = if is_for_point && pause == interval { interval / 10 } else { Duration::ZERO };
         is_for_point = tokio::select! {
             biased;
             () = is_needed.notified() => true,
+            () = leader.has_manifest.notified(), if awaits_manifest => false,
             () = leader.tier.last_upload.pause_until(begin + pause.min(interval) + slack, pass) => false,
         };
     }
 }
 
 impl TailBackupWriter<'_> {
-    /// Returns false if the leader does not know all committed records yet, or waits for an upload.
-    async fn round(&mut self, pass: Pass) -> Result<bool, TierError> {
-        let Some(partition) = self.leader.partition() else { return Ok(false) };
+    async fn round(&mut self, pass: Pass) -> Result<Outcome, TierError> {
+        let Some(partition) = self.leader.partition() else { return Ok(Outcome::Incomplete) };
         let log = &partition.log;
         let at_ms = self.leader.node.host.clock.uptime_ms();
         let committed = partition.log.high_watermark();
@@ -104,9 +127,12 @@ impl TailBackupWriter<'_> {
 
         if is_paused {
             self.end = None;
-        } else if self.awaits_upload(log, committed) {
+        } else if self.needs_manifest(log, committed) {
             self.leader.has_work.notify_one();
-            return Ok(false);
+            return Ok(Outcome::AwaitsManifest);
+        } else if is_backup && self.leader.awaits_copy() {
+            self.leader.has_work.notify_one();
+            return Ok(Outcome::Incomplete);
         } else {
             let stored_end = self.end.unwrap_or(0);
             let stored = self.store_below(log, committed).await;
@@ -115,7 +141,7 @@ impl TailBackupWriter<'_> {
         }
 
         if committed < self.leader.inherited_end(log) {
-            return Ok(false);
+            return Ok(Outcome::Incomplete);
         }
         if !is_paused && self.skipped_end <= self.tier_end() {
             self.leader.progress.lock().coverage = Some((self.leader.term, Coverage { end_offset: committed, at_ms }));
@@ -123,17 +149,17 @@ impl TailBackupWriter<'_> {
 
         // The rounds of a shutdown follow each other too fast for the schedule of the deletions.
         if pass == Pass::None {
-            return self.delete_garbage().await.map(|()| true);
+            return self.delete_garbage().await.map(|()| Outcome::Complete);
         }
         if self.leader.tier.last_upload.has_closed(&partition) && committed < log.log_end_offset() {
-            return Ok(false);
+            return Ok(Outcome::Incomplete);
         }
         if is_backup {
             self.leader.follow_log_start(log).await?;
         }
 
         self.leader.progress.lock().completed_pass = pass;
-        Ok(true)
+        Ok(Outcome::Complete)
     }
 
     /// Notes the records that the tail backups have skipped since they ended at `stored_end`.
@@ -147,11 +173,9 @@ impl TailBackupWriter<'_> {
         }
     }
 
-    fn awaits_upload(&self, log: &Log, committed: i64) -> bool {
-        // Without a manifest, an erasure would accept any other store, which lacks these tail backups.
-        let needs_manifest =
-            self.next_offset(log) < committed && self.leader.pointer().is_none_or(|it| it.manifest.is_empty());
-        needs_manifest || (self.leader.term.is_backup && self.leader.awaits_copy())
+    /// Without a manifest, an erasure would accept any other store, which lacks these tail backups.
+    fn needs_manifest(&self, log: &Log, committed: i64) -> bool {
+        self.next_offset(log) < committed && self.leader.pointer().is_none_or(|it| it.manifest.is_empty())
     }
 
     async fn store_below(&mut self, log: &Arc<Log>, committed: i64) -> Result<(), TierError> {
