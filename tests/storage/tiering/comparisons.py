@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.clusters import SECONDS_MAX
 from tests.harness.erasures import erase_offsets, receipt
 from tests.harness.isolation import read_committed
 from tests.harness.layouts import on
@@ -25,6 +26,7 @@ from tests.storage.tiering.restores import follow_steps, wait_for_copy
 
 ROOT = Path(__file__).parents[3]
 SECURED = PROPERTIES | AUTHORIZER
+RARE_POINTS = {"yeoul.tier.backup.interval.ms": 600_000, "share.coordinator.state.topic.num.partitions": 5}
 TOPICS = ("orders", "history", "stock")
 GROUPS = ("classic", "consumer", "share", "streams")
 ORDER = record("Order", n="int")
@@ -381,6 +383,33 @@ def test_a_share_group_without_stored_start_offsets_fails_the_restore_if_it_woul
     (since,) = re.findall(r"kept since (\S+)\.", said)
     follow_steps({"steps": [{"commands": [reset.replace("GROUP", "idle").replace("TIME", since)]}]}, cluster.home)
     assert groups.offsets("idle")["jobs", 0] == 10
+
+
+@on(Layout("comparison, no point", SINGLE, properties=PROPERTIES | RARE_POINTS))
+def test_a_deleted_topic_keeps_the_start_offsets_that_no_restore_point_has(cluster):
+    groups = RawGroups(cluster[1])
+    configure(cluster, "share.auto.offset.reset=latest", "--group", "workers")
+    History(cluster, "other", configs=UNTIERED)
+    cluster.create_topic("jobs", partitions=3)
+    producer = cluster.producer()
+    for number in range(30):
+        producer.produce("jobs", b"job", partition=number % 3)
+    assert producer.flush(SECONDS_MAX) == 0
+    groups.start_offsets("workers", "other", [0])
+    # A stopping broker stores all records, and a point.
+    cluster.stop()
+    cluster.start()
+
+    groups = RawGroups(cluster[1])
+    groups.start_offsets("workers", "jobs", [3, 4, 5])
+    cluster.yeoul("topics", "delete", "jobs", "--execute")
+
+    def restores_all():
+        """The restarted broker first has to become the store's owner."""
+        cluster.yeoul("backup", "restore", "jobs")
+        return groups.offsets("workers") == {("other", 0): 0, ("jobs", 0): 3, ("jobs", 1): 4, ("jobs", 2): 5}
+
+    cluster.until(restores_all, "the restored topic has the start offsets")
 
 
 @pytest.mark.nightly

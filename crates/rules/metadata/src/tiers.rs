@@ -7,7 +7,7 @@ use protocol::messages::{
 };
 use rpds::RedBlackTreeMapSync;
 
-use crate::{ApplyError, Delta, Topics};
+use crate::{ApplyError, Delta, Image, Topics};
 
 #[derive(Clone, Debug, PartialEq)]
 struct TopicTier {
@@ -23,6 +23,13 @@ pub struct Tiers {
     ids: Option<TierIdRecord>,
     topics: RedBlackTreeMapSync<Uuid, TopicTier>,
     deletions: RedBlackTreeMapSync<(Uuid, i64), TierDeletionRecord>,
+}
+
+impl Image {
+    /// Returns the [restorable](Tiers::restorable) copies of the topics that no longer exist.
+    pub fn deleted_with_copy(&self) -> impl Iterator<Item = &TierDeletionRecord> {
+        self.tiers.restorable().map(|(it, _)| it).filter(|it| self.topics.by_id(it.topic_id).is_none())
+    }
 }
 
 impl Tiers {

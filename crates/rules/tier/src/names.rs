@@ -27,7 +27,8 @@ impl Folder {
         Folder(format!("{}/groups", Folder::of_topic(cluster_id, topic_id, generation)).into())
     }
 
-    /// Like [`of_kept_offsets`](Folder::of_kept_offsets), for the start offsets of share groups. It has one file.
+    /// Like [`of_kept_offsets`](Folder::of_kept_offsets), for the start offsets of share groups. The file `0` is from a
+    /// point. Each file `state-N` is from a partition of `__share_group_state`, and is newer.
     pub fn of_kept_start_offsets(cluster_id: &str, topic_id: Uuid, generation: i64) -> Folder {
         Folder(format!("{}/share-groups", Folder::of_topic(cluster_id, topic_id, generation)).into())
     }

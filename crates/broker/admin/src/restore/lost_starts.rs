@@ -1,7 +1,7 @@
 //! Finds the share groups that would skip the waiting jobs of a restored topic.
 //!
-//! The deletion of a topic removes its start offsets, and no point has those of a group that began just before. Such a
-//! group starts at its `share.auto.offset.reset`. Nothing records which topic it has read, so only traces remain.
+//! A kept copy can lack the start offsets of a group: an older version has kept it, or the cluster was lost during the
+//! deletion. Such a group starts at its `share.auto.offset.reset`. Only traces show which topic it has read.
 
 use client::{ClientError, Cluster};
 use config::keys::group::SHARE_AUTO_OFFSET_RESET;

@@ -8,8 +8,7 @@ use coordinator::share_state::ShareCoordinatorState;
 use coordinator::transactions::{Phase, TransactionCoordinatorState};
 use metadata::Image;
 use protocol::messages::{
-    TakePointRequest, TakePointResponse, TierGroup, TierGroupOffset, TierPartitionId, TierPendingOffset, TierPointPart,
-    TierRoundReply,
+    TakePointRequest, TakePointResponse, TierGroup, TierPartitionId, TierPendingOffset, TierPointPart, TierRoundReply,
 };
 use protocol::{ErrorCode, PartitionId};
 use tier::point::{self, CutState};
@@ -17,6 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{HOLD_MAX, Points, Step};
 use crate::coordinators::groups::{backup, lost_offsets};
+use crate::coordinators::share::kept_starts;
 use crate::coordinators::shell::{CoordinatorState, TopicCoordinators};
 use crate::node::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use crate::node::long_work;
@@ -233,16 +233,7 @@ fn commits(state: &TransactionCoordinatorState) -> TierPointPart {
 }
 
 fn start_offsets(state: &ShareCoordinatorState) -> TierPointPart {
-    let groups = state.start_offsets().map(|(key, offset)| TierGroup {
-        group_id: key.group_id.to_string(),
-        offsets: vec![TierGroupOffset {
-            topic_id: key.topic_id,
-            partition: key.partition,
-            offset,
-            ..Default::default()
-        }],
-    });
-    TierPointPart { share_groups: groups.collect(), ..Default::default() }
+    TierPointPart { share_groups: kept_starts::start_offsets(state).collect(), ..Default::default() }
 }
 
 /// Adds each part to one reply only. A cut that is lost appears in none.

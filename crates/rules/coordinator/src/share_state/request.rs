@@ -9,8 +9,10 @@ use super::{SharePartitionKey, StateBatch};
 pub enum Request {
     /// An entry of one of the five APIs.
     Partition(SharePartitionKey, Operation),
-    /// Removes the state of these topics for all groups.
+    /// Removes the state of these topics for all groups, except in the topics that have a kept copy.
     TopicsDeleted(Vec<Uuid>),
+    /// The kept copies of these deleted topics have the start offsets, so their state can go too.
+    StartOffsetsStored(Vec<Uuid>),
 }
 
 /// An operation on the state of a share partition.

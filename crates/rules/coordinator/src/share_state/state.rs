@@ -1,5 +1,6 @@
 //! The share coordinator as a replicated state: applies records, and keeps its log short.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -141,6 +142,12 @@ impl ShareCoordinatorState {
         }
     }
 
+    /// The start offsets in a topic with a kept copy stay until the copy has them, or ends.
+    fn remove_deleted_topics(&self, is_deleted: impl Fn(Uuid) -> bool, decision: &mut Decision<Self>) {
+        let kept = BTreeSet::from_iter(self.image.deleted_with_copy().map(|it| it.topic_id));
+        self.remove_topics(|id| is_deleted(id) && !kept.contains(&id), decision);
+    }
+
     fn remove_topics(&self, is_deleted: impl Fn(Uuid) -> bool, decision: &mut Decision<Self>) {
         for key in self.partitions.keys().filter(|key| is_deleted(key.topic_id)) {
             decision.append(Record::new(key, Change::Tombstone));
@@ -220,6 +227,11 @@ impl ReplicatedState for ShareCoordinatorState {
             },
             Request::TopicsDeleted(mut topic_ids) => {
                 topic_ids.sort_unstable();
+                self.remove_deleted_topics(|id| topic_ids.binary_search(&id).is_ok(), decision);
+                Ok(Outcome::Done)
+            }
+            Request::StartOffsetsStored(mut topic_ids) => {
+                topic_ids.sort_unstable();
                 self.remove_topics(|id| topic_ids.binary_search(&id).is_ok(), decision);
                 Ok(Outcome::Done)
             }
@@ -241,7 +253,7 @@ impl ReplicatedState for ShareCoordinatorState {
             Timer::ColdSnapshots => self.snapshot_cold(now, decision),
             Timer::Prune => {
                 // A topic can be deleted while this partition has no coordinator.
-                self.remove_topics(|id| self.image.topics.by_id(id).is_none(), decision);
+                self.remove_deleted_topics(|id| self.image.topics.by_id(id).is_none(), decision);
                 decision.send(Prune { log_start_offset: self.needed_offset().max(0) });
             }
         }

@@ -9,7 +9,7 @@ use coordinator_runtime::{Effect, Now, ReplicatedState, Runtime, Token};
 use metadata::{Delta, Image};
 use proptest::collection::vec;
 use proptest::prelude::*;
-use protocol::messages::{PartitionRecord, TopicRecord};
+use protocol::messages::{KeptTopic, PartitionRecord, TierDeletionRecord, TopicRecord};
 use protocol::{ErrorCode, Uuid};
 
 use super::batches::{complete_below, first_incomplete, merge};
@@ -283,6 +283,23 @@ fn the_state_of_a_deleted_topic_is_removed_even_without_an_announcement() {
         }
         assert!(leader.replayed().state().partitions.is_empty());
     }
+}
+
+#[test]
+fn the_state_of_a_deleted_topic_with_a_kept_copy_stays_until_the_store_has_its_start_offsets() {
+    let mut leader = Leader::new();
+    assert_eq!(leader.ask(0, initialize(0)), Ok(Outcome::Done));
+    let mut image = Image::default();
+    let deletion = TierDeletionRecord { topic_id: TOPIC, kept: Some(KeptTopic::default()), ..Default::default() };
+    image.apply(&deletion.into(), &mut Delta::default()).unwrap();
+    leader.runtime.configure(|state| state.image = Arc::new(image.clone()));
+
+    assert_eq!(leader.request(Request::TopicsDeleted(vec![TOPIC])), Ok(Outcome::Done));
+    leader.wait(1);
+    assert!(!leader.replayed().state().partitions.is_empty());
+
+    assert_eq!(leader.request(Request::StartOffsetsStored(vec![TOPIC])), Ok(Outcome::Done));
+    assert!(leader.replayed().state().partitions.is_empty());
 }
 
 #[test]

@@ -91,8 +91,10 @@ impl CoordinatorState for ShareCoordinatorState {
     }
 }
 
-/// Starts the task that deletes the records which the coordinators no longer need.
-pub(crate) fn start(node: &Node, partitions: &Arc<Partitions>, share_states: &Arc<ShareStates>) {
+/// Starts the tasks that delete the records which the coordinators no longer need.
+pub(crate) fn start(node: &Arc<Node>, partitions: &Arc<Partitions>, share_states: &Arc<ShareStates>) {
+    super::kept_starts::start(node, &partitions.tier, share_states);
+
     let partitions = Arc::clone(partitions);
     let share_states = Arc::clone(share_states);
 

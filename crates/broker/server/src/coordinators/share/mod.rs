@@ -17,6 +17,7 @@ pub(crate) mod coordinators;
 pub(crate) mod dead_letters;
 pub(crate) mod deliveries;
 pub(crate) mod delivery;
+pub(crate) mod kept_starts;
 pub(crate) mod persister;
 pub(crate) mod state_messages;
 
