@@ -35,11 +35,15 @@ pub fn validate_topic_name(name: &str) -> Result<(), ApiError> {
 /// Rejects a name that differs from an existing one only in dots and underscores, because metrics could not distinguish
 /// them. An equal name is not a collision.
 pub(crate) fn check_collision(name: &str, topics: &Topics) -> Result<(), ApiError> {
-    if !name.contains(['.', '_']) {
-        return Ok(());
+    // The spellings grow by one part at a time. Only those continue with which a topic begins, so they stay few.
+    let mut parts = name.split(['.', '_']);
+    let mut spellings = Vec::from_iter(parts.next().map(str::to_owned));
+    for part in parts {
+        let longer = spellings.iter().flat_map(|start| ['.', '_'].map(|sign| format!("{start}{sign}{part}")));
+        spellings = longer.filter(|it| topics.has_prefix(it)).collect();
     }
-    let alike = |other: &str| other.len() == name.len() && other != name && unified(other).eq(unified(name));
-    match topics.iter().find(|topic| alike(&topic.name)) {
+
+    match spellings.iter().filter(|it| *it != name).find_map(|it| topics.by_name(it)) {
         Some(topic) => Err(ApiError::new(
             ErrorCode::InvalidTopicException,
             format!("Topic '{name}' collides with existing topic: {}", topic.name),
@@ -74,10 +78,6 @@ pub fn check_topic_case(name: &str, image: &Image, pending: &[MetadataRecord]) -
         broker.broker_id
     );
     Err(ApiError::new(ErrorCode::InvalidTopicException, message))
-}
-
-fn unified(name: &str) -> impl Iterator<Item = u8> + '_ {
-    name.bytes().map(|byte| if byte == b'.' { b'_' } else { byte })
 }
 
 /// Returns the names that occur more than once.

@@ -1,5 +1,6 @@
 //! Topics and their partitions.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use protocol::messages::{MetadataRecord, PartitionChangeRecord, PartitionRecord, TopicRecord};
@@ -231,6 +232,12 @@ impl Topics {
     /// Returns a topic by name.
     pub fn by_name(&self, name: &str) -> Option<&Arc<Topic>> {
         self.by_name.get(name).and_then(|id| self.by_id.get(id))
+    }
+
+    /// Whether the name of any topic starts with this text.
+    pub fn has_prefix(&self, prefix: &str) -> bool {
+        let mut from_prefix = self.by_name.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        from_prefix.next().is_some_and(|(name, _)| name.starts_with(prefix))
     }
 
     /// Returns a topic by id.

@@ -129,6 +129,15 @@ fn invalid_names_are_rejected_with_kafkas_messages() {
 }
 
 #[test]
+fn a_name_collides_only_with_a_topic_that_differs_in_nothing_but_dots_and_underscores() {
+    let mut cluster = kafka();
+    create(&mut cluster, ["x.y_z.1", "x_y", "x_y.z_22"].map(topic).into());
+    for (name, error_code) in [("x_y.z_1", 17), ("x.y.z.22", 17), ("x.y", 17), ("x.y.z", 0), ("x_y_z_2", 0)] {
+        assert_eq!(create(&mut cluster, vec![topic(name)])[0].error_code, error_code, "{name}");
+    }
+}
+
+#[test]
 fn new_names_can_collide_with_each_other_as_in_kafka() {
     let mut cluster = kafka();
     let request =
