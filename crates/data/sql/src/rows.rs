@@ -289,14 +289,29 @@ impl Rows {
         object: Option<Object>,
         lines: &mut Vec<u8>,
     ) -> io::Result<()> {
+        let Record { partition, offset, timestamp, value, .. } = record;
+        let headers = Vec::from_iter(record.headers);
+        let record = Record { partition, offset, timestamp, key: record.key, value, headers: &headers[..] };
+        self.write_line(&record, key, object, lines)
+    }
+
+    /// It is not generic, so it gets the optimization of this crate instead of the caller's.
+    fn write_line(
+        &mut self,
+        record: &Record<&[Header]>,
+        key: Option<String>,
+        object: Option<Object>,
+        lines: &mut Vec<u8>,
+    ) -> io::Result<()> {
         if columns::is_reserved_record(record.key, record.value) {
             return Ok(());
         }
 
         let start = lines.len();
-        write!(lines, "{{\"_partition\":{},\"_offset\":{}", record.partition, record.offset)?;
+        write_number("{\"_partition\":", record.partition.into(), lines)?;
+        write_number(",\"_offset\":", record.offset, lines)?;
         if (0..=TIMESTAMP_MS_MAX).contains(&record.timestamp) {
-            write!(lines, ",\"_timestamp\":{}", record.timestamp)?;
+            write_number(",\"_timestamp\":", record.timestamp, lines)?;
         }
 
         if let Some(key) = record.key.and_then(|bytes| self.reader.key_text(bytes, key, &self.profile)) {
@@ -307,9 +322,8 @@ impl Rows {
                 write_bytes("_key", &key, lines)?;
             }
         }
-        let headers = Vec::from_iter(record.headers);
-        write_headers(&headers, lines)?;
-        self.write_header_bytes(&headers, lines)?;
+        write_headers(record.headers, lines)?;
+        self.write_header_bytes(record.headers, lines)?;
         if let Some(object) = object {
             if let Some(label) = &object.label {
                 write_label(label, lines)?;
@@ -405,8 +419,16 @@ fn write_bytes(name: &str, bytes: &[u8], lines: &mut Vec<u8>) -> io::Result<Cont
     Ok(Content::Text)
 }
 
+/// It is several times faster than `write!`.
+fn write_number(prefix: &str, number: i64, lines: &mut Vec<u8>) -> io::Result<()> {
+    lines.extend_from_slice(prefix.as_bytes());
+    Ok(serde_json::to_writer(lines, &number)?)
+}
+
 fn write_text(name: &str, text: &str, lines: &mut Vec<u8>) -> io::Result<()> {
-    write!(lines, ",\"{name}\":")?;
+    for part in [",\"", name, "\":"] {
+        lines.extend_from_slice(part.as_bytes());
+    }
     Ok(serde_json::to_writer(lines, text)?)
 }
 
