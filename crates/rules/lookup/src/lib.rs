@@ -9,6 +9,7 @@
 pub mod put;
 
 mod budget;
+mod expiry;
 mod index;
 mod ledger;
 mod round;
@@ -16,9 +17,10 @@ mod snapshot;
 mod table;
 
 pub use budget::{Budget, start_awaits_loads};
+pub use expiry::{expired_times, has_lookups};
 pub use index::{Ends, Index, Scanned, Span, Write};
 pub use ledger::Ledger;
-pub use round::{Obstacle, View, add_record, check_former_retention, drop_expired, is_pending, response};
+pub use round::{Obstacle, Version, View, add_record, check_former_retention, drop_expired, is_pending, response};
 pub use table::{KeyHash, OFFSET_END};
 
 #[cfg(test)]

@@ -93,11 +93,29 @@ fn merge(sum: &mut RoundFinding, part: RoundFinding) {
     }
 }
 
-/// Adds the newest record of a further partition. As in upsert tables, the later timestamp wins, and then the higher
-/// partition. The winner comes first, and only it keeps its contents.
+/// The last record of a key in a partition. The greatest one is the key's value: as in upsert tables, the later
+/// timestamp wins, and then the higher partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Version {
+    /// In milliseconds since 1970, or -1.
+    pub timestamp: i64,
+    /// Its partition.
+    pub partition: i32,
+    /// Its offset.
+    pub offset: i64,
+}
+
+impl Version {
+    /// Returns the version of a record.
+    pub fn of(&ValueRecord { timestamp, partition, offset, .. }: &ValueRecord) -> Version {
+        Version { timestamp, partition, offset }
+    }
+}
+
+/// Adds the newest record of a further partition. The winner comes first, and only it keeps its contents.
 pub fn add_record(finding: &mut RoundFinding, mut record: ValueRecord) {
     let Some(winner) = finding.records.first_mut() else { return finding.records.push(record) };
-    if (record.timestamp, record.partition) > (winner.timestamp, winner.partition) {
+    if Version::of(&record) > Version::of(winner) {
         std::mem::swap(winner, &mut record);
     }
 

@@ -17,7 +17,6 @@ mod watch;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
-use std::ops::Range;
 
 use bytes::Bytes;
 use client::reading::{Batch, Extent, Reading, Snapshot, Source};
@@ -28,8 +27,7 @@ use config::keys::topic::{
     YEOUL_GROWTH_COMPACTED_MS, YEOUL_PUT_ENABLE, YEOUL_VIEW_AGE_MAX_MS,
 };
 use config::{Overrides, TopicConfig, own_retention_ms};
-use lookup::Obstacle;
-use metadata::growth::DELAY_DEFAULT_MS;
+use lookup::{Obstacle, Version, expired_times, has_lookups};
 use protocol::Uuid;
 use protocol::messages::{GetValueRequest, GetValueResponse, RoundFinding, ValueRecord};
 use protocol::records::{RecordRef, RecordRefs, open_batch};
@@ -106,20 +104,6 @@ pub struct ValueList {
     pub staleness: Option<String>,
     /// With several partitions, the tombstones and the records that have lost. Each can still beat a later record.
     pub hidden: Vec<(Bytes, Version)>,
-}
-
-/// The last record of a key in a partition. As in a lookup, the highest one wins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Version {
-    timestamp: i64,
-    partition: i32,
-    offset: i64,
-}
-
-impl Version {
-    fn of(&ValueRecord { timestamp, partition, offset, .. }: &ValueRecord) -> Version {
-        Version { timestamp, partition, offset }
-    }
 }
 
 /// The records that a list reads.
@@ -400,23 +384,6 @@ pub fn expiry_settings(own: &Overrides, effective: &TopicConfig) -> Overrides {
 
 fn number(settings: &Overrides, name: &str) -> Option<i64> {
     i64::from_text(settings.get(name)?)
-}
-
-/// Returns the timestamps of the values that a list omits, although the log can still have them.
-fn expired_times(settings: &Overrides, lacks_old_records: bool, now_ms: i64) -> Range<i64> {
-    let by_retention = own_retention_ms(settings).filter(|_| has_lookups(settings)).map(|ms| now_ms.saturating_sub(ms));
-    0..by_retention.max(outdated_ms(settings, now_ms).filter(|_| lacks_old_records)).unwrap_or(0)
-}
-
-/// Returns the time before which a value of a topic that has grown is outdated, if retention has deleted records. Each
-/// partition deletes at its own time, so the newer record of a moved key can have left before the old value.
-fn outdated_ms(settings: &Overrides, now_ms: i64) -> Option<i64> {
-    let settle_ms = number(settings, YEOUL_GROWTH_COMPACTED_MS.name)?.saturating_add(DELAY_DEFAULT_MS);
-    Some(settle_ms.min(now_ms.saturating_sub(number(settings, RETENTION_MS.name)?)))
-}
-
-fn has_lookups(settings: &Overrides) -> bool {
-    settings.get(YEOUL_GET_ENABLE.name).and_then(|text| bool::from_text(text)) == Some(true)
 }
 
 /// Whether these [`expiry_settings`] are those of a topic with puts.

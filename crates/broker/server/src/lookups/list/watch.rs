@@ -10,12 +10,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use client::reading::{Batch, Following, Interruption, ReadError, Snapshot, Source};
 use config::Overrides;
+use lookup::{Version, expired_times};
 use protocol::ledger::is_reserved_key;
 use protocol::messages::{GetValueResponse, ValueRecord};
 use protocol::records::{RecordRefs, open_batch};
 use protocol::view::Progress;
 
-use super::{Collector, Selection, StoredKey, ValueList, Version, expired_times, kept_bytes, view_age_max_ms};
+use super::{Collector, Selection, StoredKey, ValueList, kept_bytes, view_age_max_ms};
 use crate::lookups::replica_index::{Outcome, copy_of};
 use crate::node::long_work::{LARGE_REQUEST_BYTES, run_blocking};
 

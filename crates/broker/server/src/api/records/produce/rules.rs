@@ -65,8 +65,8 @@ impl Rules {
         let partition = self.find(broker, topic, index, &records)?;
         let header = BatchHeader::parse(&records).ok();
         // The log itself must still accept followers, markers and the load of a backup.
-        if partition.has_puts || (partition.is_view && header.is_some_and(|it| !it.is_transactional())) {
-            let error_message = Some(if partition.has_puts { ONLY_PUTS } else { ONLY_RUNNER }.to_owned());
+        if let Some(reason) = reserved_writer(&partition, header) {
+            let error_message = Some(reason.to_owned());
             let response = PartitionProduceResponse { error_message, ..refused(index, ErrorCode::InvalidRecord) };
             return Ok(BatchState::Refused(response));
         }
@@ -113,6 +113,17 @@ impl Rules {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         Ok(partition)
+    }
+}
+
+/// Says who alone may write to the partition, if the batch cannot come from that writer.
+fn reserved_writer(partition: &Partition, header: Option<BatchHeader>) -> Option<&'static str> {
+    if partition.has_puts {
+        Some(ONLY_PUTS)
+    } else if partition.is_view && header.is_some_and(|it| !it.is_transactional()) {
+        Some(ONLY_RUNNER)
+    } else {
+        None
     }
 }
 
