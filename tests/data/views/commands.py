@@ -108,6 +108,12 @@ def test_a_check_runs_the_queries_and_disturbs_no_runner(cluster):
     assert "checked_new" not in run(cluster, "topics", "list").stdout
 
 
+def test_without_duckdb_the_error_says_how_to_install_it(cluster, tmp_path):
+    views = Views(cluster, "alone", {"alone": "select 1"})
+    failed = yeoul(*views.command("run"), code=1, environment={"PATH": str(tmp_path), "HOME": str(tmp_path)})
+    assert "install.duckdb.org" in failed.stderr
+
+
 def test_a_file_from_windows_has_the_same_queries(cluster):
     select = sales(cluster, "windows_sales").replace(" from", " -- 판매; 합계\nfrom")
     views = Views(cluster, "windows", {"windows": select})

@@ -1,14 +1,21 @@
 """An erasure reaches the views on its topic, or says which of them it does not cover."""
 
+import contextlib
+import hashlib
+import json
+import uuid
+
 import pytest
 
 from tests.harness.console.web import Browser
-from tests.harness.erasures import copies, erase_json, receipt
+from tests.harness.erasures import ask, copies, erase_json, erase_offsets, receipt
+from tests.harness.isolation import read_committed
 from tests.harness.views import Views, produce
 
 pytestmark = pytest.mark.yeoul_only
 
 COMPACTED = {"cleanup.policy": "compact"}
+UNSEEN = -(2**63)
 
 
 def view_states(found):
@@ -19,6 +26,16 @@ def erase(cluster, topic, key, *flags):
     """Returns the id of the erasure in the topic itself."""
     erasures = erase_json(cluster, "--topic", topic, "--key", key, "--execute", *flags)["erasures"]
     return next(it["id"] for it in erasures if it["topic"] == topic and not it["isEarlier"])
+
+
+def erase_deleted_key(cluster, topic, key, offset):
+    """Sends only the request that `--key` makes for the deleted records up to this offset."""
+    topic_id = cluster[1].ask("Metadata", 12, {"topics": [{"name": topic}]})["topics"][0]["topic_id"]
+    key_hash = uuid.UUID(bytes=hashlib.sha256(uuid.UUID(topic_id).bytes + key).digest()[:16])
+    entry = {"offset": offset, "timestamp": UNSEEN, "key_hash": str(key_hash)}
+    request = {"erasure_id": str(uuid.uuid4()), "topic_id": topic_id, "topic_name": topic, "entries": [entry]}
+    with contextlib.closing(cluster[1].connect()) as connection:
+        assert ask(connection, "EraseRecords", **request)["error_code"] == 0
 
 
 def test_a_receipt_waits_until_no_file_of_a_view_or_of_a_view_on_it_has_the_data(own_cluster):
@@ -60,7 +77,8 @@ def test_totals_of_expired_records_are_not_covered_but_lose_the_row_of_the_key(c
         views.check()
         deletion = {"name": "visits", "partitions": [{"partition_index": 0, "offset": 2}]}
         cluster[1].ask("DeleteRecords", 2, {"topics": [deletion], "timeout_ms": 30_000})
-        assert "are not covered: visitors." in cluster.yeoul("erase", "--topic", "visits", "--key", "ann").stdout
+        preview = cluster.yeoul("erase", "--topic", "visits", "--key", "ann").stdout
+        assert "are not covered: shares, visitors." in preview
 
         found = receipt(cluster, erase(cluster, "visits", "ann", "--wait"))
 
@@ -73,6 +91,36 @@ def test_totals_of_expired_records_are_not_covered_but_lose_the_row_of_the_key(c
 
         produce(cluster, "visits", {"pages": 1}, key="ann")
         cluster.until(has_counted_one_page, "the erased total starts again")
+
+
+def test_a_total_that_is_written_after_the_search_of_an_erasure_keeps_nothing_of_it(own_cluster):
+    cluster = own_cluster
+    cluster.create_topic("calls", [[1]])
+    for caller in ("ann", "bob", "eve"):
+        produce(cluster, "calls", {"phone": f"number of {caller}"}, key=caller)
+    select = "select _key as caller, max(upper(phone)) as phone, count(*) as calls from calls group by all"
+
+    def wait_for(**expected):
+        def rows():
+            records = {it.key(): it.value() for it in read_committed(cluster.bootstrap, "callers")}
+            return {key.decode(): json.loads(value)["calls"] for key, value in records.items() if value}
+
+        cluster.until(lambda: rows() == expected, f"the totals are {expected}")
+
+    with Views(cluster, "calls", {"callers": select}):
+        (first,) = [it.offset() for it in read_committed(cluster.bootstrap, "callers") if it.key() == b"ann"]
+        produce(cluster, "calls", {}, key="ann")
+        wait_for(ann=2, bob=1, eve=1)
+        deletion = {"name": "calls", "partitions": [{"partition_index": 0, "offset": 3}]}
+        cluster[1].ask("DeleteRecords", 2, {"topics": [deletion], "timeout_ms": 30_000})
+
+        # These are the requests of searches that have ended before the runner wrote the last row of their keys.
+        erase_offsets(cluster, "callers", [first])
+        erase_deleted_key(cluster, "calls", b"bob", offset=2)
+
+        wait_for(eve=1)
+        for number in (b"NUMBER OF ANN", b"NUMBER OF BOB"):
+            cluster.until(lambda number=number: not copies(number, cluster[1]), "no file has the old total")
 
 
 def test_a_skipped_or_deleted_view_holds_no_erasure_back(cluster):

@@ -47,9 +47,9 @@ def wait_for(cluster, view, **expected):
     cluster.until(lambda: values(cluster, view) == expected, f"{view} has {expected}")
 
 
-def delete_records(cluster, topic, offset):
+def delete_records(cluster, topic, offset, partition=0):
     fields = {
-        "topics": [{"name": topic, "partitions": [{"partition_index": 0, "offset": offset}]}],
+        "topics": [{"name": topic, "partitions": [{"partition_index": partition, "offset": offset}]}],
         "timeout_ms": 30_000,
     }
     assert cluster[1].ask("DeleteRecords", 2, fields)["topics"][0]["partitions"][0]["low_watermark"] == offset
@@ -145,6 +145,44 @@ def test_only_the_current_values_give_a_select_its_types(cluster):
         wait_for(cluster, "run_halves")
         produce(cluster, "run_sizes", {"x": 7, "extra": "e"}, key="c")
         wait_for(cluster, "run_halves", c="3+e")
+
+
+def test_a_field_that_has_vanished_is_null_also_after_a_restart_or_an_erasure(cluster):
+    cluster.create_topic("run_homes", configs={"cleanup.policy": "compact"})
+    produce(cluster, "run_homes", {"home": {"city": "S"}, "cars": [{"seats": 2}]}, key="a")
+    produce(cluster, "run_homes", {"home": {"zip": 1}, "cars": [{"doors": 2}], "extra": 3, "item": "x"}, key="b")
+    selects = {
+        "run_optional": """
+            select _key as item, concat(home.zip, '/', cars[1].doors, '/', extra) as units
+            from run_homes where item <> 'c'""",
+        "run_whole": "select _key as item, home::varchar as units from run_homes",
+        "run_extras": "select _key as item, sum(extra) as units from history.run_homes group by 1",
+    }
+    with Views(cluster, "run_vanished", selects) as views:
+        wait_for(cluster, "run_optional", b="1/2/3")
+        produce(cluster, "run_homes", None, key="b")
+        wait_for(cluster, "run_optional", a="//")
+        assert values(cluster, "run_whole") == {"a": "{'city': S}"}
+
+        views.stop()
+        cluster.yeoul("erase", "--topic=run_homes", "--key=b", "--execute")
+        views.start()
+        wait_for(cluster, "run_extras", a=None)
+        produce(cluster, "run_homes", {"home": {"zip": "z"}}, key="d")
+        wait_for(cluster, "run_optional", a="//", d="z//")
+
+
+def test_a_value_from_before_a_growth_leaves_a_view_when_it_leaves_its_select(cluster):
+    cluster.create_topic("run_grown", configs={"cleanup.policy": "compact,delete", "retention.ms": 3_600_000})
+    produce(cluster, "run_grown", {"units": 1}, key="old", timestamp=1)
+    produce(cluster, "run_grown", {"units": 2}, key="new")
+    cluster.yeoul("topics", "alter", "run_grown", "--partitions", "2", "--execute")
+    produce(cluster, "run_grown", None, key="old", partition=1)
+    with Views(cluster, "run_growth", {"run_left": "select _key as item, units from run_grown"}) as views:
+        delete_records(cluster, "run_grown", 1, partition=1)
+        views.wait_until_current()
+        assert values(cluster, "run_left") == {"new": 2}
+        assert views.differences() == []
 
 
 def test_totals_keep_expired_records_and_lose_some_only_with_the_flag(cluster):

@@ -172,6 +172,8 @@ def test_no_step_splits_one_of_several_overlapping_transactions(cluster):
         hand_over(first, second)
         hand_over(second, first)
         wait_for_legs(3)
+        cause = "a transaction is open in the topic `overlap_transfers`"
+        cluster.until(lambda: cause in cluster.yeoul("views", "describe", "overlap_total").stdout, "it names the cause")
 
         # A new view reads all records, and the old one only those that it has held back.
         views.kill()

@@ -157,10 +157,10 @@ pub fn of_selection(selection: &Selection, readers: &Readers) -> Vec<String> {
         names(views(ErasurePlace::NOT_CHECKED)).map(|views| {
             format!("{WARNING}these views can have data of `{topic}` through a copy or a deleted view, and are not covered: {views}.")
         }),
-        names(selection.expired_totals.clone()).map(|views| {
+        names(selection.uncovered_views.clone()).map(|views| {
             format!(
-                "{WARNING}if `{topic}` has lost records that these totals have counted, they cannot be computed again, and are not covered: \
-                 {views}. Only --key erases in them, and only the row with that key."
+                "{WARNING}if totals have counted records that their input has lost, they cannot be computed again. Then these \
+                 views of `{topic}` are not covered: {views}. Only --key erases in totals, and only the row with that key."
             )
         }),
         (!readers.is_complete).then(|| format!("Some groups of `{topic}` can be unknown, because a permission or a coordinator is missing.")),

@@ -120,8 +120,8 @@ pub struct Selection {
     pub has_records_without_origin: bool,
     /// The views that depend on the topic. The name `*` stands for one that the user may not describe.
     pub views: Vec<ErasureView>,
-    /// The views with totals that can have counted records which the topic has lost.
-    pub expired_totals: Vec<String>,
+    /// The totals that can have counted records which their input has lost, and the views on them.
+    pub uncovered_views: Vec<String>,
     /// The effects on a topic with puts.
     pub ledger: Ledger,
     /// Whether a scan for a key has missed offsets, which retention or compaction has removed.
@@ -149,7 +149,7 @@ impl Selection {
             copy_sources: Vec::new(),
             has_records_without_origin: false,
             views: Vec::new(),
-            expired_totals: Vec::new(),
+            uncovered_views: Vec::new(),
             ledger: Ledger::default(),
             has_removed_records: false,
             traces: BTreeMap::new(),

@@ -1,21 +1,32 @@
 //! Extends a search to the totals whose input has expired. Their runner cannot compute them again.
 
+use std::collections::BTreeSet;
+
 use client::reading::Snapshot;
+use protocol::messages::ErasurePlace;
 
 use super::key::Key;
 use super::selecting::{Reader, SearchResult, Unsearched, open, subtract_earlier};
 use super::{Client, Failure, Selection, Wish};
 
-/// Notes such totals in each selection. For a key, it also adds a selection for each of them.
+/// Notes such totals and the views on them in each selection. For a key, it also adds a selection for each total.
 pub async fn select(client: &mut Client, wish: &Wish, found: &mut SearchResult) -> Result<(), Failure> {
-    let mut expired = Vec::new();
+    let mut expired = BTreeSet::new();
     for selection in &mut found.selections {
-        let totals = selection.views.iter().filter(|view| view.is_direct && view.has_totals);
-        let totals = Vec::from_iter(totals.map(|view| view.name.clone()));
-        if !totals.is_empty() && has_lost_records(client, wish, selection).await? {
-            expired.extend(totals.iter().cloned());
-            selection.expired_totals = totals;
+        let totals = Vec::from_iter(selection.views.iter().filter(|view| view.has_totals));
+        let has_lost = totals.iter().any(|view| view.is_direct) && has_lost_records(client, wish, selection).await?;
+
+        let mut uncovered = BTreeSet::new();
+        for view in totals {
+            // Totals of another view's history lose their input when its runner erases the old rows.
+            let is_expired = if view.is_direct { has_lost } else { view.state == ErasurePlace::PENDING };
+            if is_expired {
+                expired.insert(view.name.clone());
+                uncovered.insert(view.name.clone());
+                uncovered.extend(views_on(client, &view.name, selection).await);
+            }
         }
+        selection.uncovered_views = uncovered.into_iter().collect();
     }
 
     // The search of all topics has included them.
@@ -29,6 +40,13 @@ pub async fn select(client: &mut Client, wish: &Wish, found: &mut SearchResult) 
         }
     }
     Ok(())
+}
+
+/// Returns the views that depend on a view. A user who may not ask gets all views of the selection.
+async fn views_on(client: &mut Client, view: &str, selection: &Selection) -> Vec<String> {
+    let opened = open(client, view, false).await;
+    let views = opened.map_or_else(|_| selection.views.clone(), |(own, _)| own.views);
+    views.into_iter().map(|view| view.name).collect()
 }
 
 /// Only the search for a key has read the whole topic.

@@ -63,8 +63,8 @@ struct ErasurePlan {
     dead_letter_topics: Vec<String>,
     /// The views that depend on the topic. `*` stands for one that the viewer may not describe.
     views: Vec<String>,
-    /// The views with totals that may be impossible to compute again. The erasure then does not cover them.
-    expired_totals: Vec<String>,
+    /// The totals that may be impossible to compute again, and the views on them. The erasure then does not cover them.
+    uncovered_views: Vec<String>,
     /// Whether copies can also remain in topics that the viewer may not describe.
     hides_copy_topics: bool,
     /// If false, these lists can lack names.
@@ -145,7 +145,7 @@ async fn plan(cx: &Context, Query { partition, offset }: Query, reason: String) 
         erased_copies,
         dead_letter_topics: own.remaining_copies(&plan.readers),
         views: own.views.iter().map(|view| view.name.clone()).collect(),
-        expired_totals: own.expired_totals.clone(),
+        uncovered_views: own.uncovered_views.clone(),
         hides_copy_topics: own.hides_copy_topics,
         has_all_groups: plan.readers.is_complete,
         cancelled_expiry: expiry.cloned().map(ExpiryWrites::from),
@@ -311,8 +311,8 @@ fn effects(cx: &Context, plan: &ErasurePlan) -> Html {
         @if let Some(views) = erasure::names(plan.views.clone()) {
             li { (t!(cx, "Waits until these views are computed again: {views}.", views = views)) }
         }
-        @if let Some(views) = erasure::names(plan.expired_totals.clone()) {
-            li.warning { (t!(cx, "If the topic has lost messages that these totals have counted, the erasure does not cover them: {views}.", views = views)) }
+        @if let Some(views) = erasure::names(plan.uncovered_views.clone()) {
+            li.warning { (t!(cx, "If totals have counted messages that their input has lost, the erasure does not cover these views: {views}.", views = views)) }
         }
         (copies(cx, &plan.passed_groups, &plan.dead_letter_topics))
         @if plan.hides_copy_topics { li.warning { (t!(cx, "Copies can remain in a topic that you may not see.")) } }

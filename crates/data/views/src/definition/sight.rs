@@ -11,8 +11,6 @@ pub struct Sight {
     names: BTreeSet<String>,
     /// The last parts. The query sees all fields in them.
     values: BTreeSet<String>,
-    /// The aliases that a name means as long as no column has that name.
-    aliases: BTreeSet<String>,
     sees_whole_rows: bool,
 }
 
@@ -34,11 +32,6 @@ impl Sight {
             }
             sight.values.extend(node.texts("using_columns"));
             sight.names.extend(column.into_iter().chain(node.texts("using_columns")));
-
-            let alias = node.text("alias").to_ascii_lowercase();
-            if !alias.is_empty() && !node.all().iter().any(|part| part.column().contains(&alias)) {
-                sight.aliases.insert(alias);
-            }
         }
 
         // In `from orders, unnest(lines) as t(line)`, only the use of `line` decides which fields of `lines` are seen.
@@ -63,7 +56,6 @@ impl Sight {
         sights.into_iter().fold(Sight::default(), |all, one| Sight {
             names: &all.names | &one.names,
             values: &all.values | &one.values,
-            aliases: &all.aliases | &one.aliases,
             sees_whole_rows: all.sees_whole_rows || one.sees_whole_rows,
         })
     }
@@ -77,11 +69,6 @@ impl Sight {
     /// Whether an expression has this name.
     pub fn names(&self, name: &str) -> bool {
         self.names.contains(&name.to_ascii_lowercase())
-    }
-
-    /// Whether DuckDB would reject the query without this column.
-    pub fn needs(&self, name: &str) -> bool {
-        self.names(name) && !self.aliases.contains(&name.to_ascii_lowercase())
     }
 
     /// Whether the query uses one of these names as a whole, and not only fields in it.

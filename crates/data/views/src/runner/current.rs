@@ -8,8 +8,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 
 use columns::Reader;
+use lookup::Version;
 use protocol::ledger::{decode, encode};
 use protocol::messages::{ValueHeader, ValueRecord};
 use protocol::records::{Header, Record};
@@ -24,10 +26,8 @@ use super::stop::Result;
 const DELETED_ROWS_MIN: usize = 20_000;
 
 /// The last record of a key in one partition.
-struct Version {
-    partition: i32,
-    offset: i64,
-    timestamp: i64,
+struct Entry {
+    version: Version,
     /// The encoded [`ValueRecord`], or `None` for a tombstone.
     record: Option<Box<[u8]>>,
 }
@@ -41,10 +41,8 @@ pub struct Current {
     blank: Rows,
     /// The keys whose values alone give the queries the present types.
     witnesses: BTreeSet<Vec<u8>>,
-    /// The names and the types of the table's columns.
-    columns: Vec<(String, String)>,
     /// By the normal form of the key.
-    keys: BTreeMap<Vec<u8>, Vec<Version>>,
+    keys: BTreeMap<Vec<u8>, Vec<Entry>>,
     /// The keys whose rows are outdated, with the places of these rows. `None` until the table exists.
     changed: Option<BTreeMap<Vec<u8>, Option<Place>>>,
     /// Whether a tombstone can hide the value of another partition.
@@ -67,7 +65,6 @@ impl Current {
             blank: lines.rows.clone(),
             lines,
             witnesses: BTreeSet::new(),
-            columns: Vec::new(),
             keys: BTreeMap::new(),
             changed: None,
             keeps_tombstones: partition_count > 1,
@@ -83,39 +80,41 @@ impl Current {
 
     /// Whether no key has a value.
     pub fn is_empty(&self) -> bool {
-        self.keys.values().all(|versions| value(versions).is_none())
+        self.keys.values().all(|entries| value(entries).is_none())
     }
 
     /// If the record `overtakes`, an older one of its key can follow.
     pub async fn add(&mut self, partition: i32, record: Record, overtakes: bool) -> io::Result<()> {
         let Some(key) = &record.key else { return Ok(()) };
         let key = self.lines.decoders.normal_key(key, headers(&record), &mut self.reader).await?;
-        let version = Version { partition, offset: record.offset, timestamp: record.timestamp, record: pack(record) };
+        let version = Version { timestamp: record.timestamp, partition, offset: record.offset };
+        let record = pack(record);
 
-        let mut versions = self.keys.remove(&key).unwrap_or_else(|| Vec::with_capacity(1));
-        if !versions.iter().any(|it| it.partition == partition && it.offset > version.offset) {
-            note(&mut self.changed, &key, &versions);
-            versions.retain(|it| it.partition != partition);
-            if version.record.is_some() || self.keeps_tombstones || overtakes {
-                versions.push(version);
+        let mut entries = self.keys.remove(&key).unwrap_or_else(|| Vec::with_capacity(1));
+        if !entries.iter().any(|it| it.version.partition == partition && it.version.offset > version.offset) {
+            note(&mut self.changed, &key, &entries);
+            entries.retain(|it| it.version.partition != partition);
+            if record.is_some() || self.keeps_tombstones || overtakes {
+                entries.push(Entry { version, record });
             }
         }
-        if !versions.is_empty() {
-            self.keys.insert(key, versions);
+        if !entries.is_empty() {
+            self.keys.insert(key, entries);
         }
         Ok(())
     }
 
-    /// Removes the records below the start of their partition, and those with an older timestamp than lookups accept.
-    pub fn expire(&mut self, starts: &[i64], expired_below_ms: i64) {
-        let is_gone =
-            |it: &Version| it.offset < starts[it.partition as usize] || (0..expired_below_ms).contains(&it.timestamp);
-        self.keys.retain(|key, versions| {
-            if versions.iter().any(is_gone) {
-                note(&mut self.changed, key, versions);
-                versions.retain(|it| !is_gone(it));
+    /// Removes the records below the start of their partition, and those with an `expired` timestamp.
+    pub fn expire(&mut self, starts: &[i64], expired: &Range<i64>) {
+        let is_gone = |Entry { version, .. }: &Entry| {
+            version.offset < starts[version.partition as usize] || expired.contains(&version.timestamp)
+        };
+        self.keys.retain(|key, entries| {
+            if entries.iter().any(is_gone) {
+                note(&mut self.changed, key, entries);
+                entries.retain(|it| !is_gone(it));
             }
-            !versions.is_empty()
+            !entries.is_empty()
         });
     }
 
@@ -126,8 +125,8 @@ impl Current {
             return Ok(Update::Nothing);
         }
 
-        for versions in changed.keys().filter_map(|key| self.keys.get(key)) {
-            write(versions, &mut self.lines).await?;
+        for entries in changed.keys().filter_map(|key| self.keys.get(key)) {
+            write(entries, &mut self.lines).await?;
         }
         let (_, has_new_columns) = self.lines.store(engine).await?;
         if has_new_columns || !self.needs_its_types(&changed).await? {
@@ -170,8 +169,8 @@ impl Current {
         let rows = std::mem::replace(&mut self.lines.rows, self.blank.clone());
         let earlier = std::mem::take(&mut self.witnesses);
         let candidates = earlier.iter().chain(changed.keys()).filter_map(|key| self.keys.get_key_value(key));
-        for (count, (key, versions)) in (1_usize..).zip(candidates.chain(&self.keys)) {
-            if write(versions, &mut self.lines).await? {
+        for (count, (key, entries)) in (1_usize..).zip(candidates.chain(&self.keys)) {
+            if write(entries, &mut self.lines).await? {
                 self.witnesses.insert(key.clone());
             }
             self.lines.unstored.clear();
@@ -189,40 +188,35 @@ impl Current {
         self.lines.rows = self.blank.clone();
         self.witnesses.clear();
         let mut keys = Vec::from_iter(&self.keys);
-        keys.sort_by_cached_key(|(_, versions)| value(versions).map(|it| (it.partition, it.offset)));
-        for (key, versions) in keys {
-            if write(versions, &mut self.lines).await? {
+        keys.sort_by_cached_key(|(_, entries)| place(entries));
+        for (key, entries) in keys {
+            if write(entries, &mut self.lines).await? {
                 self.witnesses.insert(key.clone());
             }
         }
         self.lines.store(engine).await?;
 
-        // The last value of an optional field must not take its column along, because that would stop the queries.
-        let present = sql::view::columns(&self.lines.rows);
-        let is_absent = |name: &str| !present.iter().any(|(other, _)| other.eq_ignore_ascii_case(name));
-        self.columns.retain(|(name, _)| self.lines.sight.needs(name) && is_absent(name));
-        let nulls = String::from_iter(
-            self.columns.iter().map(|(name, kind)| format!(", NULL::{kind} AS {}", identifier(name))),
-        );
-        self.columns.extend(present);
-
         let (table, lines) = (identifier(&Current::table(&self.lines.topic)), identifier(&self.lines.name));
-        engine.execute(&format!("CREATE OR REPLACE TABLE {table} AS SELECT *{nulls} FROM {lines};")).await?;
+        engine.execute(&format!("CREATE OR REPLACE TABLE {table} AS FROM {lines};")).await?;
         Ok(Update::Columns)
     }
 }
 
-/// Returns the record with the value of a key. As in a lookup, the timestamps decide between partitions.
-fn value(versions: &[Version]) -> Option<&Version> {
-    versions.iter().max_by_key(|it| (it.timestamp, it.partition)).filter(|it| it.record.is_some())
+/// Returns the entry with the value of a key.
+fn value(entries: &[Entry]) -> Option<&Entry> {
+    entries.iter().max_by_key(|it| it.version).filter(|it| it.record.is_some())
+}
+
+fn place(entries: &[Entry]) -> Option<Place> {
+    value(entries).map(|it| (it.version.partition, it.version.offset))
 }
 
 /// Remembers the row of a key before its first change.
-fn note(changed: &mut Option<BTreeMap<Vec<u8>, Option<Place>>>, key: &[u8], versions: &[Version]) {
+fn note(changed: &mut Option<BTreeMap<Vec<u8>, Option<Place>>>, key: &[u8], entries: &[Entry]) {
     if let Some(changed) = changed
         && !changed.contains_key(key)
     {
-        changed.insert(key.to_vec(), value(versions).map(|it| (it.partition, it.offset)));
+        changed.insert(key.to_vec(), place(entries));
     }
 }
 
@@ -234,10 +228,9 @@ fn pack(record: Record) -> Option<Box<[u8]>> {
 }
 
 /// Returns whether the value can have changed the columns.
-async fn write(versions: &[Version], lines: &mut Lines) -> io::Result<bool> {
-    let Some(&Version { partition, offset, timestamp, record: Some(ref packed) }) = value(versions) else {
-        return Ok(false);
-    };
+async fn write(entries: &[Entry], lines: &mut Lines) -> io::Result<bool> {
+    let Some(Entry { version, record: Some(packed) }) = value(entries) else { return Ok(false) };
+    let Version { timestamp, partition, offset } = *version;
     let ValueRecord { key, value, headers, .. } = decode(packed).expect("this process has encoded the record");
     let headers = headers.into_iter().map(|ValueHeader { key, value }| Header { key, value }).collect();
     let growth = lines.rows.growth();

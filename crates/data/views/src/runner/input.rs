@@ -3,8 +3,7 @@
 use std::collections::VecDeque;
 
 use client::reading::Snapshot;
-use config::keys::topic::{YEOUL_GET_ENABLE, YEOUL_VIEW_QUERY};
-use config::own_retention_ms;
+use config::keys::topic::YEOUL_VIEW_QUERY;
 use protocol::view::is_progress_key;
 use sql::shape::Shape;
 
@@ -54,17 +53,16 @@ pub struct Input {
 
 impl Input {
     pub fn new(topic: String, settings: Settings, current: Option<Current>, events: Option<Events>) -> Input {
-        let (unreached, starts) = Default::default();
         Input {
             topic,
             settings,
             current,
             events,
-            unreached,
+            unreached: VecDeque::new(),
             reached_ms: None,
             progress_ms: None,
             open_transaction: None,
-            starts,
+            starts: Vec::new(),
         }
     }
 
@@ -105,13 +103,11 @@ impl Input {
 
     /// Removes the current values that the topic no longer has. `starts` are those of a survey at this time.
     pub fn expire(&mut self, starts: Vec<i64>, time_ms: i64) {
-        let own = &self.settings.own;
-        let has_lookups = own.get(YEOUL_GET_ENABLE.name).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
-        let retention_ms = if has_lookups { own_retention_ms(own) } else { None };
+        let expired = self.settings.expired_times(starts.iter().any(|start| *start > 0), time_ms);
         if let Some(current) = &mut self.current
-            && (starts != self.starts || retention_ms.is_some())
+            && (starts != self.starts || !expired.is_empty())
         {
-            current.expire(&starts, retention_ms.map_or(0, |ms| time_ms.saturating_sub(ms)));
+            current.expire(&starts, &expired);
         }
         self.starts = starts;
     }

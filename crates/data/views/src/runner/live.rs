@@ -14,6 +14,7 @@ use sql::tokens::identifier;
 use super::Job;
 use super::current::{Current, Update};
 use super::engine::{Answer, Engine};
+use super::fields::Field;
 use super::lines::{Lines, place};
 use super::schema::{Schema, repeated_key};
 use super::stop::{Result, Stop};
@@ -39,8 +40,12 @@ pub struct Live<'a> {
     pub view: &'a View,
     /// For each of the view's inputs.
     pub origins: Vec<Origin>,
+    /// A SELECT for each of the view's inputs.
+    tables: Vec<String>,
     /// The SELECT with its tables.
     select: String,
+    /// The fields that the query names, also those that have vanished from its inputs.
+    pub fields: Vec<Field>,
     /// `None` until DuckDB has accepted the query.
     schema: Option<Schema>,
     /// The rows in DuckDB, if another view or HAVING needs them.
@@ -61,22 +66,20 @@ pub struct Live<'a> {
 }
 
 impl<'a> Live<'a> {
-    /// `tables` has a SELECT for each input.
     pub fn new(
         job: &'a Job,
         view: &'a View,
         origins: Vec<Origin>,
-        tables: &[String],
+        tables: Vec<String>,
         tally: Option<Tally>,
     ) -> Live<'a> {
-        let named =
-            view.inputs.iter().zip(tables).map(|(input, table)| format!("{} AS ({table})", identifier(&input.table)));
-        let select = format!("WITH {} FROM (\n{}\n)", Vec::from_iter(named).join(", "), view.select);
         Live {
             job,
             view,
             origins,
-            select,
+            tables,
+            select: String::new(),
+            fields: Vec::new(),
             schema: None,
             table: None,
             is_table_filled: false,
@@ -97,10 +100,42 @@ impl<'a> Live<'a> {
         self.job.views.iter().flat_map(|view| &view.inputs).any(|input| input.is_view && input.topic == self.view.name)
     }
 
+    /// Returns the fields that the query names and these rows of its inputs have, and those that have vanished.
+    pub fn find_fields(&self, inputs: &[&Rows]) -> (Vec<Field>, Vec<Field>) {
+        let mut present = Vec::new();
+        let mut vanished = Vec::new();
+        for (input, rows) in self.view.inputs.iter().zip(inputs) {
+            let named = Field::named(&self.view.select, &input.table, rows);
+            for earlier in self.fields.iter().filter(|it| it.table == input.table) {
+                if earlier.has_vanished(rows) && !named.iter().any(|it| it.path == earlier.path) {
+                    vanished.push(earlier.clone());
+                }
+            }
+            present.extend(named);
+        }
+        (present, vanished)
+    }
+
     /// Finds the columns of the result. If DuckDB rejects the query while an input is empty, the view waits.
-    pub async fn bind(&mut self, engine: &mut Engine, output: &mut Output, empty_inputs: &[&str]) -> Result<()> {
-        let describe = format!("SELECT to_json([column_name, column_type]) FROM (DESCRIBE {});", self.select);
-        let schema = match engine.query(&describe).await? {
+    pub async fn bind(
+        &mut self,
+        engine: &mut Engine,
+        output: &mut Output,
+        (present, vanished): (Vec<Field>, Vec<Field>),
+        empty_inputs: &[&str],
+    ) -> Result<()> {
+        // A field of nulls can also hide an alias or change a struct, so the query gets only those that it needs.
+        let mut nulls = vanished.clone();
+        for field in &vanished {
+            let others = Vec::from_iter(nulls.iter().filter(|it| *it != field).cloned());
+            if describe(engine, &self.select_with(&others)).await?.is_ok() {
+                nulls = others;
+            }
+        }
+        self.select = self.select_with(&nulls);
+        self.fields = [present, nulls].concat();
+
+        let schema = match describe(engine, &self.select).await? {
             Ok(described) => Schema::parse(&described)?,
             Err(error) if empty_inputs.is_empty() => return Err(rejected(&error, "")),
             Err(_) => {
@@ -126,6 +161,16 @@ impl<'a> Live<'a> {
         output.wanted.extend(settings);
         self.schema = Some(schema);
         Ok(())
+    }
+
+    /// Returns the view's SELECT with its tables, which also have these fields.
+    fn select_with(&self, nulls: &[Field]) -> String {
+        let mut named = Vec::new();
+        for (input, table) in self.view.inputs.iter().zip(&self.tables) {
+            let nulls = String::from_iter(nulls.iter().filter(|it| it.table == input.table).map(Field::as_null));
+            named.push(format!("{} AS ({table}{nulls})", identifier(&input.table)));
+        }
+        format!("WITH {} FROM (\n{}\n)", named.join(", "), self.view.select)
     }
 
     pub fn wait(&mut self, cause: String, output: &mut Output) {
@@ -259,6 +304,11 @@ impl<'a> Live<'a> {
         }
         Ok(rejected(&error, ""))
     }
+}
+
+/// Returns a line with the name and the type of each column.
+async fn describe(engine: &mut Engine, select: &str) -> Result<Answer> {
+    engine.query(&format!("SELECT to_json([column_name, column_type]) FROM (DESCRIBE {select});")).await
 }
 
 fn set_now(now_ms: i64) -> String {

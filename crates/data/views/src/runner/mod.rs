@@ -15,6 +15,7 @@ mod cursor;
 mod engine;
 mod erasing;
 mod fetcher;
+mod fields;
 mod input;
 mod lines;
 mod live;

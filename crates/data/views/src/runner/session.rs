@@ -183,7 +183,8 @@ impl<'a> Session<'a> {
         if self.survey.view_ids.iter().zip(&survey.view_ids).any(|(old, new)| !old.is_zero() && old != new) {
             return Err(Stop::Changed("the topic of a view was deleted".to_owned()));
         }
-        if !erasing::outdating(self.job, &survey.erasures).is_subset(&self.erasure_ids) {
+        let has_erased_rows = self.store.outputs.iter().any(|it| erasing::has_erased_rows(it, &survey.erasures));
+        if has_erased_rows || !erasing::outdating(self.job, &survey.erasures).is_subset(&self.erasure_ids) {
             return Err(Stop::Changed("an erasure has removed records".to_owned()));
         }
 
@@ -228,7 +229,7 @@ impl<'a> Session<'a> {
                     // Totals with counted records must not wait, because they would lose their rows.
                     let has_counted = live.tally.as_ref().is_some_and(|tally| tally.counted.records > 0);
                     let empty_inputs = if has_counted { &[] } else { &[topic.as_str()][..] };
-                    live.bind(&mut self.engine, output, empty_inputs).await?;
+                    live.bind(&mut self.engine, output, live.find_fields(&[rows]), empty_inputs).await?;
                 }
                 if live.is_bound() && (lines.is_empty() || live.tally.as_ref().is_some_and(|it| it.needs_events)) {
                     live.count(totals, &lines, &mut self.engine, output, self.now_ms).await
@@ -323,17 +324,26 @@ impl<'a> Session<'a> {
     async fn update_view(&mut self, index: usize, inputs_update: Update) -> Result<Update> {
         let mut empty_inputs = Vec::new();
         let mut waiting_input = None;
-        for origin in &self.views[index].origins {
-            match *origin {
-                Origin::Input(at) if self.inputs[at].current.as_ref().is_some_and(|it| it.is_empty()) => {
-                    empty_inputs.push(self.inputs[at].topic.as_str());
+        let mut input_rows = Vec::new();
+        let (earlier_views, [live, ..]) = self.views.split_at_mut(index) else { unreachable!("the view exists") };
+        for origin in &live.origins {
+            let table = match *origin {
+                Origin::Input(at) => {
+                    let Input { topic, current, .. } = &self.inputs[at];
+                    if current.as_ref().is_some_and(|it| it.is_empty()) {
+                        empty_inputs.push(topic.as_str());
+                    }
+                    current
                 }
-                Origin::Input(_) => {}
-                Origin::View(at) => waiting_input = waiting_input.or(self.views[at].waits.clone()),
-            }
+                Origin::View(at) => {
+                    waiting_input = waiting_input.or(earlier_views[at].waits.clone());
+                    &earlier_views[at].table
+                }
+            };
+            input_rows.extend(table.as_ref().map(|it| &it.lines.rows));
         }
 
-        let (live, output, engine) = (&mut self.views[index], &mut self.store.outputs[index], &mut self.engine);
+        let (output, engine) = (&mut self.store.outputs[index], &mut self.engine);
         let is_refresh_due = live.view.reads_now && self.is_renewal_due;
         let mut update = Update::Nothing;
         match (&live.view.form, waiting_input) {
@@ -344,7 +354,7 @@ impl<'a> Session<'a> {
             (Form::Current, Some(cause)) => live.wait(cause, output),
             (Form::Current, None) => {
                 if inputs_update == Update::Columns || (inputs_update == Update::Rows && !live.is_bound()) {
-                    live.bind(engine, output, &empty_inputs).await?;
+                    live.bind(engine, output, live.find_fields(&input_rows), &empty_inputs).await?;
                 }
                 if live.is_bound() && (inputs_update != Update::Nothing || is_refresh_due) {
                     live.replace(engine, output, self.now_ms).await?;
@@ -396,13 +406,11 @@ impl<'a> Session<'a> {
             self.register().await?;
         }
 
-        let marks = self.marks();
-        writer.commit(self.store, marks.clone()).await?;
-        self.committed_at = Instant::now();
+        self.write(writer).await?;
         if !std::mem::replace(&mut self.has_committed, true) {
             self.memory.shapes.clear();
             self.memory.last_message.clear();
-            self.erase_old_rows(writer, marks).await?;
+            self.erase_old_rows(writer).await?;
         }
 
         if std::mem::take(&mut self.is_renewal_due) {
@@ -442,28 +450,40 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Writes all rows of the views that an erasure waits for, and removes their older records.
+    /// Writes all rows of the views that an erasure has reached, and removes their older records.
     /// The commit before it has the tombstones, whose keys must not stay either.
-    async fn erase_old_rows(&mut self, writer: &mut Writer, marks: Vec<Mark>) -> Result<()> {
-        let erased = Vec::from_iter((0..self.views.len()).filter(|index| !self.views[*index].erasure_ids.is_empty()));
+    async fn erase_old_rows(&mut self, writer: &mut Writer) -> Result<()> {
+        let mut erased = Vec::new();
+        for (index, output) in self.store.outputs.iter_mut().enumerate() {
+            if let Some(cause) = output.erased.unfinished {
+                output.changed = output.rows.keys().cloned().collect();
+                erased.push((index, output.end, cause));
+            }
+        }
         if erased.is_empty() {
             return Ok(());
         }
 
-        for &index in &erased {
-            let output = &mut self.store.outputs[index];
-            output.changed = output.rows.keys().cloned().collect();
-        }
-        let starts = Vec::from_iter(self.store.outputs.iter().map(|output| output.end));
-        writer.commit(self.store, marks).await?;
+        self.write(writer).await?;
         self.store.wait_for_markers().await?;
 
-        for index in erased {
+        for (index, start, cause) in erased {
             let Live { view, erasure_ids, .. } = &self.views[index];
-            let start = starts[index];
-            let erased = self.memory.cleanings.erase(&mut self.store.cluster, &view.name, start, erasure_ids).await;
-            erased.map_err(|stop| stop.about("cannot erase its old rows").about_view(&view.name))?;
+            let own_id = erasing::erase_below(&mut self.store.cluster, &view.name, start, cause).await;
+            let own_id = own_id.map_err(|stop| stop.about("cannot erase its old rows").about_view(&view.name))?;
+            self.memory.cleanings.await_erasure(&view.name, erasure_ids, own_id);
+            self.store.outputs[index].erased.unfinished = None;
         }
+
+        // The views on these views soon end the session, and the next one must not erase again.
+        self.write(writer).await
+    }
+
+    /// Commits the changed rows, and the progress of all views.
+    async fn write(&mut self, writer: &mut Writer) -> Result<()> {
+        let marks = self.marks();
+        writer.commit(self.store, marks).await?;
+        self.committed_at = Instant::now();
         Ok(())
     }
 
@@ -485,11 +505,14 @@ impl<'a> Session<'a> {
 
             let as_of_ms = ages.iter().map(|(as_of_ms, _)| *as_of_ms).min().flatten();
             let cause = ages.into_iter().find_map(|(_, cause)| cause).or_else(|| self.survey_failure.clone());
-            let erasures =
-                self.store.erasures.iter().filter(|it| erasing::is_in(it, &output.name) && erasing::is_applied(it));
-            let erased_ms = erasures.map(|it| it.request.time_ms).max().unwrap_or(0);
-            let checksum = Some(output.checksum);
-            let state = State { query: live.view.digest(), now_ms: self.now_ms, totals, checksum, erased_ms };
+            let state = State {
+                query: live.view.digest(),
+                now_ms: self.now_ms,
+                totals,
+                checksum: Some(output.checksum),
+                erased: output.erased,
+                fields: live.fields.clone(),
+            };
             marks.push(Mark {
                 as_of_ms,
                 cause,

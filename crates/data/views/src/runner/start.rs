@@ -11,7 +11,7 @@ use sql::tokens::identifier;
 
 use super::current::Current;
 use super::cursor::{Cursor, Position};
-use super::erasing::{awaits, is_in};
+use super::erasing::{self, awaits};
 use super::fetcher::Followed;
 use super::input::{Events, Input};
 use super::lines::Lines;
@@ -104,12 +104,16 @@ pub async fn view<'a>(
         let lines = &inputs[index].events.as_ref().expect("totals read events").lines;
         let mut own;
         (own, can_keep_totals) = totals(job, view, survey, index, &lines.rows, !erasure_ids.is_empty(), output).await?;
+        erasing::drop_erased_totals(output, &survey.erasures, &memory.cleanings.given_up(&view.name))?;
         own.erased = erased(survey, &survey.inputs[index].0, None).map(|it| (it.partition, it.offset)).collect();
         tables[0] = format!("FROM {}", identifier(&lines.name));
         tally = Some(own);
     }
 
-    let mut live = Live::new(job, view, origins, &tables, tally);
+    output.erased.advance(&view.name, &survey.erasures, &erasure_ids);
+
+    let mut live = Live::new(job, view, origins, tables, tally);
+    live.fields = output.state().map(|state| state.fields).unwrap_or_default();
     live.erasure_ids = erasure_ids;
     live.can_keep_totals = can_keep_totals;
     Ok(live)
@@ -156,7 +160,7 @@ async fn totals(
 ) -> Result<(Tally, bool)> {
     let (input, settings) = &survey.inputs[index];
     let state = output.state();
-    let Some(State { query, now_ms, totals: Some((old, shape)), checksum, erased_ms }) = state else {
+    let Some(State { query, now_ms, totals: Some((old, shape)), checksum, .. }) = state else {
         let mut tally = Tally::new(input);
         if state.is_none() && !output.rows.is_empty() && tally.counted.starts.iter().any(|start| *start > 0) {
             tally.loss = Some(Loss::Counted);
@@ -167,7 +171,7 @@ async fn totals(
 
     let is_same_topic = old.topic_id == input.leaders.topic_id;
     let is_truncated = is_same_topic && is_truncated(job.source(), input, &old.ends).await?;
-    let has_erased_rows = survey.erasures.iter().any(|it| is_in(it, &view.name) && it.request.time_ms > erased_ms);
+    let has_erased_rows = erasing::has_erased_rows(output, &survey.erasures);
     let change = if query != view.digest() {
         Some("its query has changed")
     } else if !is_same_topic {

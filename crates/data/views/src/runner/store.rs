@@ -20,6 +20,7 @@ use tokio::time::sleep;
 use twox_hash::XxHash3_64;
 
 use super::Job;
+use super::erasing::Erased;
 use super::lines::header;
 use super::stop::{Result, Stop};
 use super::survey::settings;
@@ -63,6 +64,7 @@ pub struct Output {
     pub rows: BTreeMap<String, Row>,
     /// Of the rows, in any order.
     pub checksum: u64,
+    pub erased: Erased,
     /// The keys that the next commit writes.
     pub changed: BTreeSet<String>,
     /// The last committed one.
@@ -103,6 +105,7 @@ impl Output {
     pub fn clear(&mut self) {
         self.changed.extend(std::mem::take(&mut self.rows).into_keys());
         self.checksum = 0;
+        self.erased.computed_from = self.end;
     }
 
     fn put(&mut self, key: String, row: Option<Row>) {
@@ -165,6 +168,8 @@ impl Output {
                 }
             }
         }
+        self.erased = self.state().map(|state| state.erased).unwrap_or_default();
+
         let answer = reading.finish(remote, ()).await?;
         answer.accept(|_| false).map(drop).map_err(|lack| Stop::Temporary(lack.to_string()))
     }

@@ -1,12 +1,13 @@
 //! What the runner asks the clusters each second: the ends and settings of the inputs, and the erasures.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
 use client::reading::{Lack, ReadError, Remote, Snapshot, Source};
 use client::{ClientError, ClientOptions, Cluster, REPORT_CLIENT_ID, now_ms};
-use config::Overrides;
 use config::keys::topic::CLEANUP_POLICY;
+use config::{Overrides, own_retention_ms};
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::messages::{DescribedErasure, OffsetForLeaderEpochRequest};
 use protocol::{ErrorCode, Uuid};
@@ -44,6 +45,13 @@ pub struct Settings {
 impl Settings {
     pub fn is_compacted(&self) -> bool {
         self.all.get(CLEANUP_POLICY.name).is_some_and(|policy| policy.contains("compact"))
+    }
+
+    /// Returns the timestamps of the values that a list omits at this time.
+    pub fn expired_times(&self, lacks_old_records: bool, now_ms: i64) -> Range<i64> {
+        // Lookups ignore a default retention, but a topic that has grown without them does not.
+        let counts_defaults = !lookup::has_lookups(&self.own) && own_retention_ms(&self.all).is_some();
+        lookup::expired_times(if counts_defaults { &self.all } else { &self.own }, lacks_old_records, now_ms)
     }
 
     pub fn gives_same_rows(&self, other: &Settings) -> bool {

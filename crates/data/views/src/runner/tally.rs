@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use sql::shape::Shape;
 
 use super::cursor::{Change, Position};
+use super::erasing::Erased;
+use super::fields::Field;
 
 /// The content of [`protocol::view::STATE_HEADER`].
 #[derive(Serialize, Deserialize)]
@@ -21,9 +23,11 @@ pub struct State {
     pub totals: Option<(Counted, Shape)>,
     /// Of all rows. It shows a foreign write, and a truncation of the view.
     pub checksum: Option<u64>,
-    /// The time of the newest erasure in the view that the checksum reflects.
+    #[serde(flatten)]
+    pub erased: Erased,
+    /// The fields that the query names.
     #[serde(default)]
-    pub erased_ms: i64,
+    pub fields: Vec<Field>,
 }
 
 /// The records in the totals.
