@@ -90,7 +90,7 @@ impl ActiveController {
         let known = context.image.cluster.broker(request.broker_id);
         let is_alive = known.is_some_and(|known| self.sessions.end_ms(known) > arrival.uptime_ms);
         let checked = check_registration(image, &self.cluster_id, request, is_alive)
-            .and_then(|()| witness::check_voter(context, request, kraft_version))
+            .and_then(|()| witness::check_voter(context.config, request, kraft_version))
             .and_then(|()| check_cluster_member(image, request, kraft_version));
         if let Err(refusal) = checked {
             let response = BrokerRegistrationResponse { error_code: refusal.code.code(), ..Default::default() };

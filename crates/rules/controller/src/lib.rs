@@ -146,7 +146,7 @@ pub use tiers::{check_foreign_tiers, commit_tier, due_tier_deletions};
 pub use topic_name::{check_topic_case, validate_topic_name};
 pub use update_features::{raises_kraft_version, update_features};
 pub use views::{dependent_views, totals_of};
-pub use witness::check_witness;
+pub use witness::{check_voter, check_witness};
 
 use config::BrokerConfig;
 use metadata::Image;

@@ -2,11 +2,10 @@
 //! `partition_change` has its rules for partitions,
 //! and `docs/internals/decisions/replication.md#the-witness` the reasons.
 
+use config::BrokerConfig;
 use metadata::{ELIGIBLE_LEADER_REPLICAS, Image, Index, WITNESS_VERSION, ZONES_LEVEL};
 use protocol::messages::{BrokerRegistrationRequest, FeatureLevelRecord, MetadataRecord};
 use protocol::{ApiError, ErrorCode};
-
-use crate::Context;
 
 pub(crate) const ONLY_YEOUL: &str =
     "This cluster has a witness, which Apache Kafka does not support (yeoul.witness.version). Run Yeoul on this node.";
@@ -46,13 +45,17 @@ pub fn check_witness(image: &Image, request: &BrokerRegistrationRequest) -> Resu
 }
 
 /// A witness with another list of voters would form a majority that the other nodes do not expect.
-pub(crate) fn check_voter(
-    context: &Context<'_>,
+/// A rejected node calls this too.
+///
+/// # Errors
+/// INVALID_REGISTRATION if the quorum is static, and its voters in `config` lack the witness.
+pub fn check_voter(
+    config: &BrokerConfig,
     request: &BrokerRegistrationRequest,
     kraft_version: i16,
 ) -> Result<(), ApiError> {
     let id = request.broker_id;
-    if !is_witness(request) || kraft_version > 0 || context.config.node.voters.iter().any(|voter| voter.id == id) {
+    if !is_witness(request) || kraft_version > 0 || config.node.voters.iter().any(|voter| voter.id == id) {
         return Ok(());
     }
     let message = format!(

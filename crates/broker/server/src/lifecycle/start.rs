@@ -196,7 +196,8 @@ impl Server {
         // The first client must already get the certificates of the dynamic settings.
         certificates::follow(node, &broker.security.certificates).await?;
         if roles.broker {
-            let checked = controller::check_witness(&node.quorum.image().image, &request());
+            let checked = controller::check_witness(&node.quorum.image().image, &request())
+                .and_then(|()| controller::check_voter(&node.config(), &request(), node.quorum.kraft_version()));
             checked.map_err(|refusal| StartError::Registration(refusal.into_message()))?;
             registration::prepare(node, membership.incarnation, directories).await?;
             self.heartbeats = Some(Heartbeats::start(node, membership, directories, request()));

@@ -163,7 +163,10 @@ pub(crate) async fn warn_while_not_voting(node: Arc<Node>) {
     while status.wait_for(|status| !votes(status)).await.is_ok() {
         let mut pause = OBSERVER_QUIET;
         while timeout(pause, status.wait_for(votes)).await.is_err() {
+            pause = OBSERVER_WARNING_INTERVAL;
             let hint = match status.get() {
+                // A further witness must not vote.
+                VoterStatus::Observer if !node.is_observing_controller() => continue,
                 VoterStatus::Recovering => {
                     "it started with an empty metadata log, and must reach a majority of the other voters. Start them, and check their addresses"
                 }
@@ -175,7 +178,6 @@ pub(crate) async fn warn_while_not_voting(node: Arc<Node>) {
                 hint,
                 "this controller is only an observer: it does not vote, and cannot take over from a failed controller"
             );
-            pause = OBSERVER_WARNING_INTERVAL;
         }
     }
 }
