@@ -1,5 +1,6 @@
 """What reads a ledger: the history of a key, past values, several keys at one moment, and the index's snapshot."""
 
+import itertools
 import json
 import threading
 import time
@@ -10,7 +11,8 @@ from urllib.parse import urlencode
 
 import pytest
 
-from tests.harness.clusters import BROKER, CONTROLLER, Cluster
+from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, Cluster
+from tests.harness.commands import yeoul
 from tests.harness.console.web import wait_for_console
 from tests.harness.puts import COMPACTING, JSON, Stock, delivery, hold, order
 
@@ -119,6 +121,7 @@ def test_no_mistake_in_a_question_about_the_past_gets_the_current_value(cluster)
     put(stock, delivery(pen=1))
     zoneless = in_seoul.replace(tzinfo=None).isoformat()
 
+    assert stock.run("get", "pen", "--at", f"{zoneless.replace('T', ' ')}+09").stdout == "1\n"
     assert "in the future" in stock.run("get", "pen", "--at", zoneless, code=2).stderr
     for path in ("value", "values", "value/history"):
         for mistake in ({"at": zoneless}, {"at": ""}, {"as_of": "2026-01-01"}, {"since": ""}):
@@ -274,6 +277,41 @@ def test_a_replica_stores_its_snapshot_also_if_its_stop_leaves_no_leader(tmp_pat
         cluster[3].stop()
 
         assert (cluster[3].data / "stock-0" / "yeoul.keys").exists()
+
+
+def indexed_offsets(snapshot):
+    """The offsets of the keys in a file `yeoul.keys`."""
+    content = snapshot.read_bytes()[44:-4]
+    words = iter(int.from_bytes(content[at : at + 16], "little") for at in range(6 * 16, len(content), 16))
+    slots = []
+    for _ in range(next(words)):
+        slot_count, *_ = itertools.islice(words, 4)
+        slots += itertools.islice(words, slot_count)
+    return sorted((slot % 2**49 >> 1) - 1 for slot in slots if slot)
+
+
+@pytest.mark.nightly
+def test_a_replica_that_has_missed_the_erased_record_forgets_its_key(tmp_path):
+    with Cluster(tmp_path, [COMBINED] * 3) as cluster:
+        stock = Stock(cluster, "stock", replicas=[1, 2, 3])
+        stock.run("put", "order/17", "held")
+        # Only a lookup shows that a replica has indexed a record.
+        cluster[1].stop()
+        cluster.partition(stock.name, leader=2)
+        assert stock.run("get", "order/17").stdout == "held\n"
+        cluster[1].start()
+        cluster.partition(stock.name, isr={1, 2, 3})
+
+        cluster[2].pause()
+        cluster.partition(stock.name, isr={1, 3})
+        paid = json.loads(stock.run("put", "order/17", "paid", "--output", "json").stdout)["offset"]
+        pen = json.loads(stock.run("put", "pen", "1", "--output", "json").stdout)["offset"]
+        record = ["--topic", stock.name, "--partition", 0, "--offset", paid]
+        yeoul("erase", "--bootstrap-server", cluster[1].bootstrap, *record, "--execute")
+        cluster[2].resume()
+
+        snapshot = cluster[2].data / "stock-0" / "yeoul.keys"
+        cluster.until(lambda: snapshot.exists() and indexed_offsets(snapshot) == [pen], "the key is gone")
 
 
 def test_a_start_continues_from_the_snapshot_and_an_erasure_replaces_it(own_cluster):

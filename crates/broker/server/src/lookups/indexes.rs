@@ -232,6 +232,8 @@ impl Indexes {
 
         if let Some((_, next)) = self.rebuild.as_mut().filter(|(rebuilt, _)| *rebuilt == number) {
             if next.catch_up(&mut source)? {
+                // The old state tells that the erasure has deleted the snapshot.
+                next.snapshot = replica.snapshot;
                 *replica = std::mem::take(next);
                 self.rebuild = None;
             }

@@ -138,6 +138,8 @@ pub(super) struct ReplicaIndex {
     pub(super) precedes_erasure: bool,
     /// The offset from which erased entries must still be dropped. `None` unless that replaces a rebuild.
     unchecked_from: Option<i64>,
+    /// Whether records were gone before the loaded index could read them.
+    has_missed_records: bool,
     /// These parts of keys end with the index, so the rebuild after an erasure also removes them.
     pub(super) awaited: Awaited,
     pub(super) snapshot: SnapshotState,
@@ -179,13 +181,23 @@ impl ReplicaIndex {
         let has_same_erasures = erased.as_ref().map(Arc::as_ptr) == self.erased.as_ref().map(Arc::as_ptr);
         self.erased = erased;
         if !has_same_erasures && self.index.bytes() > 0 {
-            // A topic with puts has a long history. Its erased keys are simply absent, unless an older value returns.
-            let reveals_nothing = self.erased_records(log).is_none_or(ErasedRecords::covers_older_values);
-            let drops_in_place = self.index.has_puts && reveals_nothing && !self.needs_rebuild();
-            self.unchecked_from = drops_in_place.then_some(0);
+            self.unchecked_from = self.can_drop_erased_keys(log).then_some(0);
             self.precedes_erasure = true;
         }
         self.index.next_span(ends, uptime_ms)
+    }
+
+    /// A topic with puts has a long history, so its index avoids the rebuild after an erasure if it can.
+    fn can_drop_erased_keys(&self, log: &Log) -> bool {
+        if !self.index.has_puts || self.needs_rebuild() {
+            return false;
+        }
+        let Some(erased) = self.erased_records(log) else { return true };
+
+        // An erasure can name only the newest record of a key. An index that has not read it has an older offset.
+        let unread = self.index.offset_range().end..i64::MAX;
+        let has_read_all = self.index.is_loaded() && !self.has_missed_records && !erased.overlaps(unread);
+        has_read_all && erased.covers_older_values()
     }
 
     fn erased_records(&self, log: &Log) -> Option<&ErasedRecords> {
@@ -228,7 +240,9 @@ impl ReplicaIndex {
             }
         }
 
-        self.index.remove(&gone);
+        if !gone.is_empty() {
+            self.index.remove(&gone);
+        }
         self.unchecked_from = suspects.into_iter().nth(ERASED_CHECKS_MAX);
         self.precedes_erasure = self.unchecked_from.is_some();
         Ok(())
@@ -277,6 +291,7 @@ impl ReplicaIndex {
         writes.decode(source, &mut self.awaited)?;
         self.index.has_puts = source.partition.has_puts;
         self.index.is_view = source.partition.is_view;
+        self.has_missed_records |= scanned.has_gap && self.index.is_loaded();
         self.index.apply(scanned, &writes.hashed);
         if let Some((offset, mut progress)) = writes.progress {
             progress.cause = progress.cause.map(|text| text[..text.floor_char_boundary(CAUSE_BYTES_MAX)].to_owned());
