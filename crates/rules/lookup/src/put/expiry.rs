@@ -10,6 +10,8 @@ use super::{Author, header_of};
 
 /// The [`StoredWrite::expires_after_ms`] of a value that stays.
 pub const NEVER: i64 = -1;
+/// About the time to read and to append one expiry.
+const EXPIRY_TIME: Duration = Duration::from_micros(30);
 
 /// The put that the newest record of a key has stored.
 #[derive(Debug)]
@@ -41,13 +43,27 @@ impl DueExpiry {
     }
 }
 
-/// Returns how many due expiries a round takes beside its puts.
+/// Decides how many due expiries a round takes beside its puts.
 ///
 /// A backlog must end soon, but each buyer waits for the expiries of two rounds. So they get about as much time as the
 /// round needs anyway: for its commit, and for its puts.
-pub fn expiries_per_round(put_count: usize, commit_time: Duration) -> usize {
-    let for_commit = (commit_time.as_micros() / 10).clamp(64, 1024) as usize;
-    for_commit + 4 * put_count
+#[derive(Debug, Default)]
+pub struct ExpiryPace {
+    /// The usual duration of a commit.
+    commit_time: Duration,
+}
+
+impl ExpiryPace {
+    /// The usual duration rises slowly. Otherwise one slow commit would also delay the buyers of the next round.
+    pub fn note_commit(&mut self, took: Duration) {
+        self.commit_time = took.min(self.commit_time + self.commit_time / 16 + EXPIRY_TIME);
+    }
+
+    /// Returns the limit for a round with this many puts.
+    pub fn expiries_per_round(&self, put_count: usize) -> usize {
+        let for_commit = (self.commit_time.div_duration_f64(EXPIRY_TIME) as usize).min(1024);
+        if put_count == 0 { for_commit.max(32) } else { for_commit + 4 * put_count }
+    }
 }
 
 /// Returns what the record of a write stores. The deadline depends only on the clock, never on the log's timestamps.
@@ -64,4 +80,21 @@ pub(super) fn write_of(stored: StoredWrite) -> PutWrite {
     let StoredWrite { key, value, is_addition, addend, expires_after_ms } = stored;
     let expires = (expires_after_ms != NEVER).then(|| PutExpiry { after_ms: expires_after_ms, writes: Vec::new() });
     PutWrite { key, value, is_addition, addend, expires, ..PutWrite::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_disk_gets_more_expiries_in_a_round_but_one_slow_commit_does_not() {
+        let mut pace = ExpiryPace::default();
+        pace.note_commit(Duration::from_secs(1));
+        assert_eq!([0, 1].map(|put_count| pace.expiries_per_round(put_count)), [32, 5]);
+
+        for _ in 0..100 {
+            pace.note_commit(Duration::from_millis(3));
+        }
+        assert_eq!([0, 1].map(|put_count| pace.expiries_per_round(put_count)), [100, 104]);
+    }
 }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use protocol::messages::{PutFailure, PutRefusal, PutSum, PutWrite, ValueRecord};
 
 pub use batch::{Author, RoundTime, batch_of};
-pub use expiry::{DueExpiry, NEVER, expiries_per_round};
+pub use expiry::{DueExpiry, ExpiryPace, NEVER};
 pub use ids::{RememberedPut, remember};
 pub use validate::{InvalidField, check_key, validate};
 

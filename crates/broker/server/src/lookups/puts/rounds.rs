@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lookup::put::{expiries_per_round, size_bytes};
+use lookup::put::{ExpiryPace, size_bytes};
 use lookup::{Obstacle, View};
 use metadata::PUT_VERSION;
 use protocol::messages::ForwardedPut;
@@ -69,7 +69,7 @@ pub(in crate::lookups) async fn run(
 ) {
     let mut waiters: Vec<Waiter> = Vec::new();
     let mut paused_until = None;
-    let mut commit_time = Duration::ZERO;
+    let mut pace = ExpiryPace::default();
     loop {
         if waiters.is_empty() {
             tokio::select! {
@@ -81,7 +81,7 @@ pub(in crate::lookups) async fn run(
         waiters.retain(|waiter| !waiter.result.is_closed());
 
         paused_until = None;
-        if let Err(obstacle) = Box::pin(run_round(lookups, topic, &mut waiters, &mut commit_time)).await {
+        if let Err(obstacle) = Box::pin(run_round(lookups, topic, &mut waiters, &mut pace)).await {
             paused_until = Some(Instant::now() + EXPIRY_PAUSE);
             for waiter in waiters.drain(..) {
                 let _ = waiter.result.send(Err(obstacle.clone()));
@@ -91,12 +91,11 @@ pub(in crate::lookups) async fn run(
 }
 
 /// Removes the puts that it answers. The others have appended nothing: they join the next round, or get its error.
-/// `commit_time` is the duration of the last commit.
 async fn run_round(
     lookups: &Arc<Lookups>,
     topic: &IndexedTopic,
     waiters: &mut Vec<Waiter>,
-    commit_time: &mut Duration,
+    pace: &mut ExpiryPace,
 ) -> Result<(), Obstacle> {
     // A former leader would refuse by outdated values, and no failed commit would reveal that.
     confirm_metadata(&lookups.node, &lookups.membership).await?;
@@ -107,7 +106,7 @@ async fn run_round(
         let _ = waiter.result.send(Err(OTHER_VIEW.into()));
     }
 
-    let preparation = timeout(WORK_TIMEOUT, prepare(lookups, topic, leadership, waiters, *commit_time)).await;
+    let preparation = timeout(WORK_TIMEOUT, prepare(lookups, topic, leadership, waiters, pace)).await;
     let (mut round, bytes, turn) = preparation.or(Err("the disk or a follower does not answer in time"))??;
 
     // No wait may come between these checks and the appends.
@@ -129,7 +128,7 @@ async fn run_round(
     let stuck_expiries = std::mem::take(&mut round.readings.stuck_expiries);
     let commit_began = Instant::now();
     let commit = round.commit().await;
-    *commit_time = commit_began.elapsed();
+    pace.note_commit(commit_began.elapsed());
     for (waiter, attempt) in decided {
         let attempt = match (attempt, commit) {
             (Ok(_), Err(error)) => Ok(unknown_outcome(&format!("its commit has ended with {}", error.name()))),
@@ -171,7 +170,7 @@ async fn prepare<'a>(
     topic: &IndexedTopic,
     Leadership { partition, has_ledger, .. }: Leadership,
     waiters: &[Waiter],
-    commit_time: Duration,
+    pace: &ExpiryPace,
 ) -> Result<(Round<'a>, usize, Option<JournalTurn>), Obstacle> {
     let pass = lookups.node.pass_hold().await;
     // The end comes first. The values are then at least as new, and with any later record the appends fail.
@@ -181,7 +180,7 @@ async fn prepare<'a>(
     let questions = Questions {
         keys: puts().map(|put| put.writes.iter().map(|write| write.key.clone()).collect()).collect(),
         ids: puts().filter_map(|put| put.id.clone()).collect(),
-        expiry_count_max: expiries_per_round(waiters.len(), commit_time),
+        expiry_count_max: pace.expiries_per_round(waiters.len()),
     };
     let readings = with_index(lookups, topic, &partition, |index, source| read(questions, index, source)).await?;
 
