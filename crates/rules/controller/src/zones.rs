@@ -26,7 +26,10 @@ pub(crate) fn awaits_second_zone(context: &Context<'_>) -> bool {
     let zone = brokers().next().and_then(|id| cluster.zone(id));
     let has_other_zone = cluster.witnesses().filter_map(|id| cluster.rack(id)).any(|rack| Some(rack) != zone);
     let voting_brokers = brokers().filter(|id| cluster.controller(*id).is_some()).count();
-    has_other_zone && voting_brokers + 1 < configured_controllers(context.config)
+    // Separate controllers say nothing about the zones of the brokers.
+    let lacks_voter = voting_brokers > 0 && voting_brokers + 1 < configured_controllers(context.config);
+    let mut partitions = context.image.topics.iter().flat_map(|topic| topic.partitions());
+    has_other_zone && lacks_voter && !partitions.any(|(_, partition)| partition.replicas.len() > 1)
 }
 
 /// Returns the changes after a node has registered or unregistered. `before` is the cluster without that step.

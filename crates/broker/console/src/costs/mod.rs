@@ -168,6 +168,7 @@ fn resource(cx: &Context, resource: Resource) -> Html {
 }
 
 fn estimates(cx: &Context, plan: &Plan) -> Html {
+    let disk = |gib: f64| cx.bytes((gib * 1024.0 * MIB) as i128);
     let columns = [
         Column::text(t!(cx, "Choice")),
         Column::text(t!(cx, "Brokers")),
@@ -181,7 +182,10 @@ fn estimates(cx: &Context, plan: &Plan) -> Html {
             tr {
                 th scope="row" { (title(cx, estimate)) }
                 td { (cx.count(estimate.size.brokers)) " × " (estimate.size.machine) @if let Some(it) = estimate.witness { " + " (tn!(cx, it.count, "{n} witness on {machine}", "{n} witnesses on {machine}", machine = it.machine)) } }
-                td.n.lo { @if estimate.disk_gib > 0.0 { (cx.bytes((estimate.disk_gib * 1024.0 * MIB) as i128)) } @else { "–" } }
+                td.n.lo {
+                    @if estimate.disk_gib > 0.0 { (disk(estimate.disk_gib)) } @else { "–" }
+                    @if let Some(it) = estimate.witness { " + " (disk(it.count as f64 * it.disk_gib)) }
+                }
                 td.lo { (resource(cx, estimate.size.limit)) ", " (cx.percent(estimate.size.load)) }
                 td.n { (cx.known(estimate.total().map(|total| dollars(cx, total)))) }
             }

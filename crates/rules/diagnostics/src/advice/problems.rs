@@ -114,7 +114,7 @@ impl Sample {
         ))
         .because(say!("With one replica or `min.insync.replicas=1`, an acknowledged message can have a single copy."));
 
-        let replicas = self.brokers.len().min(3);
+        let replicas = self.brokers.len().min(if self.witnesses.is_empty() { 3 } else { 2 });
         if replicas == 2 && self.witnesses.is_empty() {
             advice = advice.because(say!(
                 "A minimum of 2 stops `acks=all` while one of two brokers is down, so first add a broker or a witness."

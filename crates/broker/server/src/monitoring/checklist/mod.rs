@@ -193,7 +193,7 @@ impl Checklist<'_> {
         for voter in &voters {
             let in_rack = Vec::from_iter(voters.iter().copied().filter(|id| cluster.rack(*id) == cluster.rack(*voter)));
             if 2 * in_rack.len() >= voters.len() {
-                let fix = "Keep one voter in each zone (docs/how-to/operate/cluster.md#remove-a-controller).";
+                let fix = "Keep one voter in each zone (docs/how-to/operate/two-zones.md#move-a-voter).";
                 return failed("racks", &on_nodes("the controllers have no majority without one zone", &in_rack), fix);
             }
         }

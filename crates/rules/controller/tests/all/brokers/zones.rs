@@ -161,9 +161,32 @@ fn other_clusters_keep_three_replicas() {
     assert_eq!(default_of(&shell), 3);
 }
 
+/// Only zone a and the witness have started, and the files name three controllers.
+fn in_one_zone() -> Shell {
+    started(&[1, 3, W], &[("controller.quorum.bootstrap.servers", "a:9093,b:9093,c:9093")])
+}
+
+fn make_controller(shell: &mut Shell, controller_id: i32) {
+    let record = RegisterControllerRecord { controller_id, ..Default::default() };
+    shell.run(|_, _, _| Decision { records: vec![record.clone().into()], reply: () });
+}
+
+#[test]
+fn a_cluster_in_one_zone_places_partitions_if_it_has_separate_controllers_or_is_not_new() {
+    assert_eq!(create(&mut in_one_zone(), 1, 2), ErrorCode::None);
+
+    let mut shell = in_one_zone();
+    make_controller(&mut shell, 1);
+    shell.create(&[&[1, 3]]);
+    let topic = CreatableTopic { name: "next".into(), num_partitions: 1, replication_factor: 2, ..Default::default() };
+    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+    assert_eq!(shell.run(|_, context, _| create_topics(context, &request)).topics[0].error_code, 0);
+}
+
 #[test]
 fn a_new_cluster_places_no_partition_before_its_second_zone_has_started() {
-    let mut shell = started(&[1, 3, W], &[("controller.quorum.bootstrap.servers", "a:9093,b:9093,c:9093")]);
+    let mut shell = in_one_zone();
+    make_controller(&mut shell, 1);
     assert_eq!(create(&mut shell, 1, 2), ErrorCode::InvalidReplicationFactor);
     start(&mut shell, 2, false);
     assert_eq!(create(&mut shell, 1, 2), ErrorCode::None);
