@@ -27,6 +27,8 @@ use super::store::Output;
 pub struct Erased {
     /// The time of the newest erasure in the view that its rows reflect.
     erased_ms: i64,
+    /// The time of the newest erasure in the input whose key the totals have lost. A restart must not drop it again.
+    given_up_ms: i64,
     /// The view's end when its rows were last computed from nothing. No row continues an earlier record.
     pub computed_from: i64,
     /// An erasure whose data the view's older records can still have.
@@ -139,9 +141,11 @@ pub async fn erase_below(cluster: &mut Cluster, view: &str, start: i64, cause: U
 pub fn drop_erased_totals(output: &mut Output, erasures: &[DescribedErasure], given_up: &[Uuid]) -> Result<()> {
     // By the id of the topic, on which a hash depends.
     let mut hashes = BTreeMap::<Uuid, BTreeSet<Uuid>>::new();
+    let given_up_ms = output.erased.given_up_ms;
     for erasure in erasures {
         let request = &erasure.request;
-        let is_own = is_new_in(erasure, output);
+        // An empty view can find the receipts of a deleted topic with its name.
+        let is_own = output.end > 0 && is_new_in(erasure, output);
         if !is_own && !given_up.contains(&request.erasure_id) {
             continue;
         }
@@ -153,9 +157,12 @@ pub fn drop_erased_totals(output: &mut Output, erasures: &[DescribedErasure], gi
             // Only the search for a key also covers records that it has not seen.
             let is_of_key = entry.timestamp == UNSEEN;
             let is_of_total = !is_of_key && entry.offset >= output.erased.computed_from;
-            if (is_own && is_of_total) || (!is_own && is_of_key) {
+            if (is_own && is_of_total) || (!is_own && is_of_key && request.time_ms > given_up_ms) {
                 hashes.entry(request.topic_id).or_default().insert(entry.key_hash);
             }
+        }
+        if !is_own {
+            output.erased.given_up_ms = output.erased.given_up_ms.max(request.time_ms);
         }
         output.erased.unfinished = Some(request.erasure_id);
     }
