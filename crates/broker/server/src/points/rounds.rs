@@ -162,7 +162,9 @@ impl<'a> Caretaker<'a> {
                 has_warned = true;
                 tracing::warn!(reason, "the restore point is late. `yeoul backup` shows its age");
             }
-            sleep(pause.min(interval)).await;
+            // The last point is getting old, so many partitions may lengthen this pause only a little.
+            let pause_max = RETRY_PAUSE.max(interval / 4).min(interval);
+            sleep(pause.min(pause_max)).await;
         }
     }
 
