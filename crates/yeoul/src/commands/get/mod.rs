@@ -119,7 +119,7 @@ impl GetArgs {
 
     fn selection(&self, keys: &[Bytes]) -> Selection {
         let prefix = self.prefix.clone().unwrap_or_default();
-        Selection { prefix, keys: keys.to_vec(), at_ms: self.at, accepts_stale: self.stale }
+        Selection { prefix, keys: keys.to_vec(), at_ms: self.at, accepts_stale: self.stale, only_expiring: false }
     }
 }
 

@@ -48,8 +48,8 @@ async fn held_items(cluster: &mut Cluster, topic: &str) -> Result<BTreeMap<Strin
     let source = &mut Remote::new(cluster);
     let snapshot = Snapshot::take(source, topic, None).await.map_err(Failure::failed)?;
     let registry = Client::of_cluster(cluster);
-    let (list, _) =
-        current_values::read(source, &registry, &snapshot, Selection::default(), Tolerance::default(), ACCEPT).await?;
+    let holds = Selection { only_expiring: true, ..Selection::default() };
+    let (list, _) = current_values::read(source, &registry, &snapshot, holds, Tolerance::default(), ACCEPT).await?;
 
     let headers = list.rows.iter().flat_map(|(_, answer)| &answer.record).flat_map(|record| &record.headers);
     for header in headers.filter(|header| header.key == EXPIRES_HEADER.as_bytes()) {

@@ -174,7 +174,7 @@ pub(super) async fn on_thread<P: Send + Sync + 'static, T: Send + 'static>(
 }
 
 /// Returns the command that makes the same list without a limit.
-fn command(cx: &Context, Selection { prefix, keys, at_ms, accepts_stale }: &Selection) -> Command {
+fn command(cx: &Context, Selection { prefix, keys, at_ms, accepts_stale, .. }: &Selection) -> Command {
     let mut command = Command::new(cx, "get");
     if !prefix.is_empty() {
         command = command.option("--prefix", prefix);

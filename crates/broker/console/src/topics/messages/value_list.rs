@@ -98,7 +98,8 @@ async fn answer(cx: Context, _: NoInput) -> Result<Response> {
 
     let at_ms = query.at.map(|text| parse_time(&cx, Some(&text)).map_err(|error| error.field("at"))).transpose()?;
     let keys = Vec::from_iter(query.key.into_iter().map(Bytes::from));
-    let selection = Selection { prefix: query.prefix.unwrap_or_default(), keys, at_ms, accepts_stale: query.stale };
+    let prefix = query.prefix.unwrap_or_default();
+    let selection = Selection { prefix, keys, at_ms, accepts_stale: query.stale, only_expiring: false };
     match &selection.keys[..] {
         _ if query.watch => watch::answer(&cx, selection).await,
         [key, further @ ..] if at_ms.is_none() => look_up(&cx, key, further, query.stale).await,
@@ -184,7 +185,7 @@ async fn show(cx: Context, Form { prefix, at, from, .. }: Form) -> Result<Respon
         move |cx: &Context, decoding: &mut Decoding, listed| Ok(as_table(cx, decoding, &listed, is_filtered, from));
     let outcome = match time_of(&cx, "at", at.as_deref()) {
         Ok(at_ms) => {
-            list(&cx, Selection { prefix: prefix.clone(), keys: Vec::new(), at_ms, accepts_stale }, present).await
+            list(&cx, Selection { prefix: prefix.clone(), at_ms, accepts_stale, ..Selection::default() }, present).await
         }
         Err(error) => Err(error),
     };

@@ -27,8 +27,10 @@ use config::keys::topic::{
     YEOUL_GROWTH_COMPACTED_MS, YEOUL_PUT_ENABLE, YEOUL_VIEW_AGE_MAX_MS,
 };
 use config::{Overrides, TopicConfig, own_retention_ms};
+use lookup::put::header_of;
 use lookup::{Obstacle, Version, expired_times, has_lookups};
 use protocol::Uuid;
+use protocol::ledger::EXPIRES_HEADER;
 use protocol::messages::{GetValueRequest, GetValueResponse, RoundFinding, ValueRecord};
 use protocol::records::{RecordRef, RecordRefs, open_batch};
 use protocol::view::Progress;
@@ -77,9 +79,15 @@ pub struct Selection {
     pub at_ms: Option<i64>,
     /// Whether the rows of a view may be older than `yeoul.view.age.max.ms`.
     pub accepts_stale: bool,
+    /// Whether it has only the values with an expiry. It needs a topic with puts.
+    pub only_expiring: bool,
 }
 
 impl Selection {
+    fn has_value_of(&self, record: &ValueRecord) -> bool {
+        record.value.is_some() && (!self.only_expiring || header_of(record, EXPIRES_HEADER).is_some())
+    }
+
     fn has(&self, normal_key: &[u8]) -> bool {
         let is_named = self.keys.is_empty() || self.keys.iter().any(|key| key == normal_key);
         is_named && normal_key.starts_with(self.prefix.as_bytes())
@@ -512,7 +520,7 @@ impl Collector {
             self.bytes -= older_bytes;
         }
 
-        if record.value.is_some() || self.keeps_tombstones {
+        if self.selection.has_value_of(&record) || self.keeps_tombstones {
             self.bytes += bytes;
             self.records.insert(place, (record, bytes));
         }
