@@ -24,7 +24,8 @@ use crate::node::{LastSuccess, long_work};
 use crate::partitions::tier::upload::backup;
 use crate::schemas;
 
-/// The pause after a failed round. The caretaker also looks for new partitions this often, or less often among thousands.
+/// The pause after a failed round. The caretaker also looks for new partitions this often, or less often among
+/// thousands.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_millis(PATIENCE_MS.unsigned_abs());
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);

@@ -54,7 +54,8 @@ pub(super) async fn store(node: &Node, backups: &Folder, number: i32, copies: Co
     Ok(())
 }
 
-/// Stores no empty file. The first file stays, because a coordinator in the middle of the deletion has only some groups.
+/// Stores no empty file. The first file stays, because a coordinator in the middle of the deletion has only some
+/// groups.
 pub(crate) async fn store_once(
     node: &Node,
     folder: &Folder,

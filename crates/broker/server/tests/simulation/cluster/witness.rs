@@ -22,8 +22,8 @@ pub(super) const WITNESS: usize = 0;
 pub(super) const BROKERS: [usize; 2] = [1, 2];
 
 impl Cluster<'_> {
-    /// One broker or zone is away, and the other one fails at about the time of its return. The witness can lose power while it
-    /// creates or discards its logs. Returns the time at which the second broker returns.
+    /// One broker or zone is away, and the other one fails at about the time of its return. The witness can lose power
+    /// while it creates or discards its logs. Returns the time at which the second broker returns.
     pub(super) fn relay(&mut self) -> Duration {
         let first = self.below(2);
         let absence = Duration::from_secs(3) + self.random_duration(3_000);
