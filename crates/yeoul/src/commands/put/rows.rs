@@ -11,7 +11,7 @@ const COLUMNS: [&str; 3] = ["key", "value", "add"];
 /// The labels of rows with a sum.
 const SUMS: [&str; 12] =
     ["total", "totals", "subtotal", "grandtotal", "sum", "합계", "총계", "총합", "총합계", "소계", "누계", "요약"];
-/// What a spreadsheet shows in place of a key that it has not found.
+/// The texts that a spreadsheet saves in place of a missing key.
 const PLACEHOLDERS: [&str; 10] =
     ["#N/A", "#REF!", "#VALUE!", "#NAME?", "#DIV/0!", "#NUM!", "#NULL!", "#SPILL!", "(blank)", "(비어 있음)"];
 

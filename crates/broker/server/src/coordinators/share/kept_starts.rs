@@ -22,7 +22,7 @@ const RETRY: Retry = Retry::after(Duration::from_secs(1));
 /// A restore can follow the deletion at once, so this pause between two looks at the metadata is short.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// What decides whether a coordinator can have start offsets to move.
+/// The coordinators can have new start offsets to move only after these facts have changed.
 #[derive(Default, PartialEq, Eq)]
 struct Work {
     /// The topic ids and generations of the deleted topics.
