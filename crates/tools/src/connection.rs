@@ -318,7 +318,7 @@ pub fn read_properties(file: &Path) -> Result<Properties, Failure> {
 
 /// Replaces references such as `${file:/etc/secrets:password}` with their values.
 pub fn resolve_references(properties: &Properties) -> Result<Properties, String> {
-    let sources = config::Sources { file: &|path| std::fs::read(path), variable: &|name| std::env::var(name).ok() };
+    let sources = config::Sources::of_process();
     config::resolve_references(properties, &sources).map_err(|error| properties.located(&error.to_string()))
 }
 

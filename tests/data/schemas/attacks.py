@@ -99,6 +99,11 @@ def test_a_context_takes_no_incompatible_schema_past_the_validation(shell, regis
         assert error_of(client.ask(*request)["responses"][0]["partition_responses"][0]) == "INVALID_RECORD"
 
 
+def test_a_body_above_4_mib_is_refused(registry):
+    # With its quotation marks, the text has one byte too many. So the registry reads all of it before it closes.
+    assert registry.call("POST", "/subjects/large/versions", "x" * ((4 << 20) - 1))[0] == 413
+
+
 def test_padding_hides_no_deletion_from_the_audit_trail(shell, registry):
     registry.register("hidden", '"int"')
     assert [registry.call("DELETE", "/" * count + "subjects/hidden")[0] for count in (5000, 4000)] == [414, 200]

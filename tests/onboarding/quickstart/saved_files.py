@@ -2,6 +2,7 @@
 
 import json
 import re
+import subprocess
 from dataclasses import dataclass
 
 import pytest
@@ -222,3 +223,53 @@ def test_an_error_names_its_word_file_and_line(shell, line, code, says):
 
     assert found == code, said
     assert re.search(says, said)
+
+
+# An input, its command and its limit in MiB. Standard input is endless, and FILE has one byte too many.
+TOO_LARGE = {
+    "client settings": ("topics list --command-config /dev/zero", 16),
+    "a referenced secret": ("topics list --command-config reference", 16),
+    "settings of a topic": (PROPERTIES.line, 16),
+    "settings of a broker": ("server /dev/zero", 16),
+    "a password": ("users password mina --password-file -", 16),
+    "a schema": ("schemas register avro -", 16),
+    "a query": ("sql", 16),
+    "views": ("views check FILE", 16),
+    "prices": ("plan --write 1MiB --prices -", 1),
+    "an endless import": ("put stock --id large --import -", 256),
+    "an import": ("put stock --id large --import FILE", 256),
+    "offsets of a group": (KINDS["offsets of a group"].line, 256),
+    "offsets to delete": (KINDS["offsets to delete"].line, 256),
+    "an election": (KINDS["an election"].line, 256),
+    "a reassignment": (KINDS["a reassignment"].line, 256),
+    "topics to move": (KINDS["topics to move"].line, 256),
+    "payloads": ("producer-perf-test --topic orders --num-records 1 --throughput -1 --payload-file FILE", 256),
+    "offsets to erase": (KINDS["offsets to erase"].line, 1024),
+    "a segment": ("dump-log --files FILE", 2048),
+    "an answer": ("acls --remove --topic orders", None),
+}
+
+
+@pytest.mark.parametrize(("line", "limit_mib"), TOO_LARGE.values(), ids=TOO_LARGE)
+def test_an_input_beyond_its_limit_is_refused_in_little_memory_and_time(shell, tmp_path, line, limit_mib):
+    with (tmp_path / "0.log").open("wb") as sparse:
+        sparse.truncate(((limit_mib or 0) << 20) + 1)
+    (tmp_path / "reference").write_text(
+        "config.providers=file\n"
+        "config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider\n"
+        "client.id=${file:/dev/zero:id}\n"
+    )
+    words = line.replace("FILE", "0.log").split()
+    if words[0] not in ("server", "plan", "dump-log"):
+        words += ["--bootstrap-server", shell.broker.bootstrap]
+
+    # A buffer that doubles can reserve several times the bytes that it has read.
+    memory_mib = 2048 if "--import -" in line else 256
+    capped = ["timeout", "20", "prlimit", f"--data={memory_mib << 20}", "--core=0", yeoul_binary(), *words]
+    environment = shell.environment | {"PATH": shell.environment["PATH"] + ":/usr/bin:/bin"}
+    with subprocess.Popen(["yes", "x" * 2000], stdout=subprocess.PIPE) as endless:
+        done = run(*capped, environment=environment, cwd=tmp_path, stdin=endless.stdout)
+
+    said = done.stdout + done.stderr
+    assert done.returncode in (1, 2), said
+    assert (f"larger than the limit of {limit_mib} MiB" if limit_mib else "has no answer") in said

@@ -2,6 +2,8 @@
 //!
 //! A file is UTF-8, unless its byte order mark or the flag `--encoding` names another encoding. Nothing is guessed.
 //! Each line of the text ends with `\n`, also if the file has `\r\n` or `\r`.
+//!
+//! Each file has a limit in whole MiB. Beyond it, the error has the kind [`io::ErrorKind::FileTooLarge`].
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
@@ -9,6 +11,11 @@ use std::path::Path;
 use std::str::FromStr;
 
 use encoding_rs::DecoderResult;
+
+/// The limit for settings, secrets, schemas and SQL.
+pub const FILE_BYTES_MAX: u64 = 16 << 20;
+/// The limit for a file that grows with the cluster or its data, such as a reassignment or an import.
+pub const LIST_BYTES_MAX: u64 = 256 << 20;
 
 /// Windows' names of encodings, and their labels in the Encoding Standard.
 const CODE_PAGES: [(&str, &str); 5] =
@@ -90,9 +97,41 @@ impl Decoder {
     }
 }
 
+/// Fails at the first byte beyond a limit. [`Read::take`] would pass the first part off as the whole file.
+struct Limited<R> {
+    bytes: R,
+    read_bytes: u64,
+    bytes_max: u64,
+}
+
+impl<R: Read> Read for Limited<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.bytes.read(buffer)?;
+        self.read_bytes += count as u64;
+        check_size(self.read_bytes, self.bytes_max)?;
+        Ok(count)
+    }
+}
+
+fn check_size(bytes: u64, bytes_max: u64) -> io::Result<()> {
+    if bytes > bytes_max {
+        let message = format!("the file is larger than the limit of {} MiB", bytes_max >> 20);
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
+    }
+    Ok(())
+}
+
+/// Returns a file and its size, which is 0 for a pipe or a device.
+fn open_file(path: &Path, bytes_max: u64) -> io::Result<(File, u64)> {
+    let file = File::open(path)?;
+    let size = file.metadata()?.len();
+    check_size(size, bytes_max)?;
+    Ok((file, size))
+}
+
 /// The text of a file as UTF-8.
 struct Text {
-    bytes: BufReader<Box<dyn Read>>,
+    bytes: BufReader<Limited<Box<dyn Read>>>,
     decoder: Decoder,
     unread: Cursor<String>,
     is_at_end: bool,
@@ -112,16 +151,27 @@ impl Read for Text {
     }
 }
 
-/// Opens a file, or standard input for `-`. Reading fails like [`Decoder::decode`].
-pub fn open(path: &Path, encoding: Encoding) -> io::Result<impl BufRead + use<>> {
-    let bytes: Box<dyn Read> = if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
+/// Opens a file, or standard input for `-`. Reading fails like [`Decoder::decode`], and beyond `bytes_max`.
+pub fn open(path: &Path, encoding: Encoding, bytes_max: u64) -> io::Result<impl BufRead + use<>> {
+    let bytes: Box<dyn Read> =
+        if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(open_file(path, bytes_max)?.0) };
+    let bytes = Limited { bytes, read_bytes: 0, bytes_max };
     let decoder = Decoder::new(encoding);
     Ok(BufReader::new(Text { bytes: BufReader::new(bytes), decoder, unread: Cursor::default(), is_at_end: false }))
 }
 
-/// Returns the whole text of [`open`].
+/// Returns the whole text of [`open`], for a file of up to [`FILE_BYTES_MAX`].
 pub fn read(path: &Path, encoding: Encoding) -> io::Result<String> {
-    io::read_to_string(open(path, encoding)?)
+    io::read_to_string(open(path, encoding, FILE_BYTES_MAX)?)
+}
+
+/// Returns the unchanged bytes of a file of up to `bytes_max`. The name `-` has no special meaning.
+pub fn read_bytes(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let (file, size) = open_file(path, bytes_max)?;
+    let mut content = Vec::new();
+    content.try_reserve_exact(size as usize)?;
+    Limited { bytes: file, read_bytes: 0, bytes_max }.read_to_end(&mut content)?;
+    Ok(content)
 }
 
 /// Returns the text of a file whose bytes the caller has read, for example because it can also be a binary key store.

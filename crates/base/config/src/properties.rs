@@ -10,6 +10,7 @@ use encoding_rs::mem::decode_latin1;
 use encoding_rs::{Encoding, UTF_8};
 use thiserror::Error;
 
+use crate::file::{FILE_BYTES_MAX, read_bytes};
 use crate::keys::Key;
 
 /// The keys and values of a properties file. If a key occurs twice, the last value is used.
@@ -43,7 +44,7 @@ pub enum PropertiesError {
     /// An override without `=`.
     #[error("`{0}` is not of the form key=value")]
     NotAPair(String),
-    /// The file cannot be read, or is invalid UTF-16.
+    /// The file cannot be read, is too large, or is invalid UTF-16.
     #[error("{0}")]
     Unreadable(String),
 }
@@ -56,7 +57,8 @@ impl Properties {
 
     /// Opens a file, and returns the result of [`Properties::read`].
     pub fn open(file: &Path) -> Result<Properties, PropertiesError> {
-        let content = std::fs::read(file).map_err(|error| PropertiesError::Unreadable(error.to_string()))?;
+        let content =
+            read_bytes(file, FILE_BYTES_MAX).map_err(|error| PropertiesError::Unreadable(error.to_string()))?;
         Properties::read(file.display().to_string(), &content)
     }
 

@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Component, Path};
 
 use crate::error::ConfigError;
+use crate::file::{FILE_BYTES_MAX, read_bytes};
 use crate::keys::broker::CONFIG_PROVIDERS;
 use crate::pattern::Pattern;
 use crate::properties::Properties;
@@ -20,6 +21,13 @@ pub struct Sources<'a> {
     pub file: &'a dyn Fn(&Path) -> io::Result<Vec<u8>>,
     /// Returns the value of an environment variable.
     pub variable: &'a dyn Fn(&str) -> Option<String>,
+}
+
+impl Sources<'static> {
+    /// The files and the environment of this process.
+    pub fn of_process() -> Sources<'static> {
+        Sources { file: &|path| read_bytes(path, FILE_BYTES_MAX), variable: &|name| std::env::var(name).ok() }
+    }
 }
 
 /// Returns the properties with the value of each reference to a provider in `config.providers`.

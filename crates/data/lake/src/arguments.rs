@@ -199,7 +199,7 @@ pub fn read_properties(file: &Path) -> Result<Properties, String> {
         tracing::warn!("{warning}");
     }
 
-    let sources = config::Sources { file: &|path| std::fs::read(path), variable: &|name| std::env::var(name).ok() };
+    let sources = config::Sources::of_process();
     config::resolve_references(&properties, &sources).map_err(|error| fail(&error))
 }
 

@@ -3,7 +3,7 @@
 mod arguments;
 
 use std::collections::BTreeSet;
-use std::io;
+use std::io::{self, BufRead, Read};
 
 use admin::access::mistakes::mistakes;
 use admin::access::reports::obstacle_to_group_denials;
@@ -134,9 +134,12 @@ fn question(pattern: &Pattern, entries: &BTreeSet<Entry>) -> String {
 }
 
 fn confirms(args: &AclsArgs, question: &str) -> Result<bool, Failure> {
+    const ANSWER_BYTES_MAX: usize = 1024;
+
     args.form.remark_text(question)?;
     let mut answer = String::new();
-    if io::stdin().read_line(&mut answer)? == 0 {
+    let bytes = io::stdin().lock().take(ANSWER_BYTES_MAX as u64 + 1).read_line(&mut answer)?;
+    if bytes == 0 || bytes > ANSWER_BYTES_MAX {
         return Err(Failure::failed(
             "No ACL was removed, because standard input has no answer. In a script, add --force.",
         ));

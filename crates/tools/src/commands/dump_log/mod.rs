@@ -6,7 +6,6 @@ mod producers;
 mod segment;
 mod transactions;
 
-use std::fs;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
@@ -223,7 +222,8 @@ fn titled(mut lines: Vec<String>, title: impl FnOnce() -> String) -> Vec<String>
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, Failure> {
-    fs::read(file).map_err(|error| at(file, &error))
+    // A position in a segment has 31 bits.
+    config::file::read_bytes(file, 1 << 31).map_err(|error| at(file, &error))
 }
 
 fn at(file: &Path, error: &dyn std::fmt::Display) -> Failure {

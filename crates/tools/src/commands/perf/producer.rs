@@ -1,8 +1,7 @@
 //! `yeoul producer-perf-test`: measures producer throughput and latency. Replaces `kafka-producer-perf-test`.
 
 use std::collections::VecDeque;
-use std::fs;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use client::{ClientOptions, DeliveryResult, ProducerOptions, ProducerRecord, Receipt};
+use config::file::{LIST_BYTES_MAX, read_bytes};
 use config::keys::client::{BOOTSTRAP_SERVERS, MAX_BLOCK_MS, TRANSACTIONAL_ID};
 use host::{OsRandom, Random};
 use tokio::time::{Instant, sleep_until};
@@ -219,7 +219,16 @@ impl ProducerPerfArgs {
             self.form.remark(format_args!("Reading payloads from: {}", file.display()))?;
             let is_missing = file.as_os_str() != "-" && !file.exists();
             let is_exact = is_called_as_script() || is_missing;
-            let text = if is_exact { fs::read(file).unwrap_or_default() } else { self.encoding.read(file)?.into() };
+            let text = if is_exact {
+                match read_bytes(file, LIST_BYTES_MAX) {
+                    Err(error) if error.kind() == ErrorKind::FileTooLarge => {
+                        return Err(Failure::failed(format_args!("{}: {error}", file.display())));
+                    }
+                    bytes => bytes.unwrap_or_default(),
+                }
+            } else {
+                self.encoding.read_up_to(file, LIST_BYTES_MAX)?.into()
+            };
             if text.is_empty() {
                 return Err(Failure::failed("File does not exist or empty file provided."));
             }

@@ -158,7 +158,7 @@ pub fn run(args: &EraseArgs) -> Result<(), Failure> {
 fn offsets(args: &EraseArgs) -> Result<Offsets, Failure> {
     if let Some(path) = &args.offsets {
         let failed = |reason| Failure::Failed(format!("--offsets {}: {reason}.", path.display()));
-        let text = args.encoding.open(path).map_err(|error| failed(error.to_string()))?;
+        let text = args.encoding.open(path, offsets_file::BYTES_MAX).map_err(|error| failed(error.to_string()))?;
         return offsets_file::parse(text, args.topic.as_deref()).map_err(failed);
     }
 

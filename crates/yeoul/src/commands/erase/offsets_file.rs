@@ -7,6 +7,8 @@ use admin::erasure::{Offsets, RECORDS_MAX, Refusal};
 use chrono::DateTime;
 use protocol::records::NO_TIMESTAMP;
 
+/// The rows of `select *` also contain the values, which the parser does not keep.
+pub const BYTES_MAX: u64 = 1 << 30;
 const FORMS: &str =
     "expected `partition,offset`, `topic,partition,offset`, or `yeoul sql --output csv` with _partition and _offset";
 

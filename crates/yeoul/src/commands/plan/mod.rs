@@ -4,7 +4,7 @@ mod json;
 mod measure;
 mod text;
 
-use std::io::Read;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, value_parser};
@@ -163,10 +163,8 @@ pub fn run(args: &PlanArgs) -> Result<(), Failure> {
 }
 
 fn read_prices(file: &Path, encoding: EncodingFlag) -> Result<Prices, Failure> {
-    let mut text = String::new();
-    let prices = match encoding.open(file).and_then(|file| file.take(PRICES_BYTES_MAX + 1).read_to_string(&mut text)) {
-        Ok(bytes) if bytes as u64 > PRICES_BYTES_MAX => Err("the file is larger than 1 MiB".to_owned()),
-        Ok(_) => Prices::parse(&text),
+    let prices = match encoding.open(file, PRICES_BYTES_MAX).and_then(io::read_to_string) {
+        Ok(text) => Prices::parse(&text),
         Err(error) => Err(error.to_string()),
     };
     let advice = "`yeoul plan --print-prices` prints a valid file";

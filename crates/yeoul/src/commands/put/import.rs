@@ -61,7 +61,8 @@ struct RefusedPart {
 
 /// Checks the whole file, writes it, and prints the counts.
 pub fn run(args: &PutArgs, path: &Path) -> Result<(), Failure> {
-    let text = config::file::read(path, args.encoding.encoding).map_err(|error| unreadable(path, &error))?;
+    let text = args.encoding.open(path, config::file::LIST_BYTES_MAX).and_then(std::io::read_to_string);
+    let text = text.map_err(|error| unreadable(path, &error))?;
     let located = |reason: String| unsent(&format!("{}: {}.", path.display(), visible(&reason)));
     let rows = rows::parse(&text).map_err(located)?;
     warn_of_texts(&rows);

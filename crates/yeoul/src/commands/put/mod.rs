@@ -247,7 +247,7 @@ fn check_no_addition(value: &str) -> Result<(), Failure> {
 /// Reads one byte more than a put can have.
 fn read_json(path: &Path, encoding: EncodingFlag) -> io::Result<Vec<u8>> {
     let mut json = Vec::new();
-    encoding.open(path)?.take(PUT_BYTES_MAX as u64 + 1).read_to_end(&mut json)?;
+    encoding.open(path, u64::MAX)?.take(PUT_BYTES_MAX as u64 + 1).read_to_end(&mut json)?;
     Ok(json)
 }
 

@@ -25,7 +25,7 @@ pub async fn login(url: &str, settings: &Settings) -> Result<Option<Login>, Fail
 /// Returns the statements with which DuckDB trusts a PEM trust store. A bucket still needs the system's authorities.
 pub fn trust(settings: &Settings, scratch: &Scratch) -> Result<String, Failure> {
     let Some(store) = settings.named("ssl.truststore.location") else { return Ok(String::new()) };
-    let own = fs::read_to_string(store).unwrap_or_default();
+    let own = config::file::read(store.as_ref(), Default::default()).unwrap_or_default();
     let system = SYSTEM_AUTHORITIES.iter().find_map(|path| fs::read_to_string(path).ok()).unwrap_or_default();
     let path = scratch.directory().join("authorities.pem");
     fs::write(&path, format!("{own}\n{system}"))?;
