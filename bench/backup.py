@@ -8,8 +8,8 @@ Exits with 1 if a target is missed.
 import contextlib
 import os
 import random
-import shutil
 import statistics
+import subprocess
 import tempfile
 from pathlib import Path
 
@@ -110,6 +110,12 @@ def cold_seconds(store, work):
     return seconds_of(lambda: (work(), os.sync()))
 
 
+def copy(source, target):
+    """A file system that shares blocks would not write them."""
+    subprocess.run(["cp", "-r", "--reflink=never", source, target], check=True)
+    os.sync()
+
+
 def restore():
     """The backup begins after the writes, so that the store has few records twice, which would slow down only the plain copy."""
     records = records_in(2.5)
@@ -123,16 +129,23 @@ def restore():
         lost[1].replace_disk()
         gigabytes = sum(path.stat().st_size for path in files_below(lost.store.path)) / 1e9
         with folder("STORE_DIR") as store, folder("BENCH_DIR") as disk:
-            copy = cold_seconds(
-                lost.store, lambda: shutil.copytree(shutil.copytree(lost.store.path, f"{store}/copy"), f"{disk}/copy")
-            )
+            one_copy = cold_seconds(lost.store, lambda: copy(lost.store.path, f"{disk}/copy"))
+            # A restore reads each object once, so this copy finds them in the page cache.
+            two_copies = one_copy + seconds_of(copy, lost.store.path, f"{store}/copy")
         with node(False) as new:
             seconds = cold_seconds(
                 lost.store,
                 lambda: same(restored_records(lost.store.url, "--bootstrap-server", new.bootstrap), 2 * records),
             )
-    result = f"{seconds:.1f} s, {seconds / copy:.2f}× the {copy:.1f} s to copy {gigabytes:.2f} GB of objects to the new store and to disk"
-    yield report(f"a restore of {5 * SCALE:g} GB, half of it compacted", result, "≤ 2×", seconds <= 2 * copy)
+
+    figure = f"a restore of {gigabytes:.2f} GB, half of it compacted, against `cp` with a flush"
+    ratio = one_copy / seconds
+    result = f"{1000 * gigabytes / seconds:.0f} MB/s, {ratio:.2f}× the {1000 * gigabytes / one_copy:.0f} MB/s"
+    yield report(figure, result, "≥ 0.7×", ratio >= 0.7)
+
+    figure = "… against the two copies that it writes, to the new store and to the disk"
+    result = f"{seconds:.1f} s, {seconds / two_copies:.2f}× the {two_copies:.1f} s"
+    yield report(figure, result, "≤ 2×", seconds <= 2 * two_copies)
 
 
 if __name__ == "__main__":

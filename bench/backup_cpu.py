@@ -6,10 +6,11 @@ import shutil
 import statistics
 import subprocess
 import tempfile
+from collections.abc import Callable
 
 from bench import measure
 from bench.throughput import GB, Load
-from tests.harness.broker import yeoul_binary
+from tests.harness.broker import Broker, yeoul_binary
 from tests.harness.checks import wait_until
 from tests.harness.clusters import SECONDS_MAX
 
@@ -36,7 +37,7 @@ def restored_records(url, *flags):
     return done.stderr if done.returncode else sum(it["endOffset"] for it in json.loads(done.stdout)["partitions"])
 
 
-def run(make, scale):
+def run(make: Callable[[], Broker], scale: float) -> dict[str, float]:
     """Memory that was just freed is cheaper than unused memory, so the first round does not count."""
     cpu_s_gb(make(), True, scale)
     rounds = [(has_backup, cpu_s_gb(make(), has_backup, scale)) for has_backup in (False, True, True, False)]

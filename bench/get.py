@@ -37,8 +37,8 @@ MANY_KEYS = max(1000, int(10_000_000 * SCALE))
 VALUE_BYTES = 100
 CONNECTIONS = 32
 THREADS = min(8, max(1, len(os.sched_getaffinity(0)) // 2))
-ROUNDS = 3 if SCALE >= 1 else 1
-ROUND_SECONDS = max(1, round(5 * SCALE))
+ROUNDS = int(os.environ.get("ROUNDS", 3 if SCALE >= 1 else 1))
+ROUND_SECONDS = max(1, round(float(os.environ.get("ROUND_SECONDS", 5)) * SCALE))
 LOGIN = basic("alice")
 
 
@@ -48,7 +48,7 @@ def output_of(*command, lines=None):
     return done.stdout
 
 
-def require(program, package):
+def require(program: str, package: str) -> None:
     if not shutil.which(program):
         check(os.getuid() == 0 and shutil.which("apt-get"), f"install first: {package}")
         output_of("apt-get", "-qq", "update")
@@ -197,7 +197,7 @@ def rate():
         sql("vacuum analyze stock")
         fill(cluster, "few", FEW_KEYS)
         yield report_rates(
-            "PostgreSQL and Yeoul", lambda: pgbench(port), lambda: wrk(cluster[1], "few", FEW_KEYS)[0], 0.5
+            "PostgreSQL and Yeoul", lambda: pgbench(port), lambda: wrk(cluster[1], "few", FEW_KEYS)[0], 2
         )
         yield report_limit("median with one connection, one node", wrk(cluster[1], "few", FEW_KEYS, 1)[1], 0.3, "ms")
 

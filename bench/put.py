@@ -1,11 +1,13 @@
-"""Puts beside PostgreSQL and etcd: python -m bench.put [rate slow restart lists due imports memory three caller unused]
+"""Puts beside PostgreSQL and etcd: python -m bench.put [PART ...]
 
 Each basket has an order and three of 10,000 items. All programs flush before they answer.
-`rate` measures holds with ids on one node and on PostgreSQL, also with one item in every basket. `slow` adds 2.6 ms to each flush.
+`rate` measures holds with ids on one node and on PostgreSQL. `popular` has one item in every basket, and `slow` also
+adds 2.6 ms to each flush.
 `restart` times the first put after a start with 10 million keys and 40 million records.
 `lists` times a list of 150,000 keys before and after their history has grown tenfold, and `imports` times their import.
 `due` lets 100,000 holds expire at once, beside a buyer. `memory` sells 20 million baskets, whose orders and ids expire.
-`three` measures three nodes and three members of etcd. `caller` compares one put with a lookup and a produce.
+`three` measures three nodes and three members of etcd, and `follower` compares a follower with the leader.
+`caller` compares one put with a lookup and a produce.
 `unused` compares a topic without puts on two brokers: one has a topic with puts, and one has none or is OLD_YEOUL.
 It needs wrk, PostgreSQL, etcd, Go and a C compiler. As root on Debian, it installs the first two, and etcd with micromamba.
 SCALE multiplies the sizes, and BENCH_DIR selects the disk. Exits with 1 if a target is missed.
@@ -21,6 +23,7 @@ import statistics
 import tempfile
 import time
 from collections import namedtuple
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from http.client import HTTPConnection
@@ -84,7 +87,7 @@ Sales = namedtuple("Sales", "baskets per_second median_ms")
 
 
 @contextlib.contextmanager
-def new_folder():
+def new_folder() -> Iterator[Path]:
     """A folder on the measured disk. PostgreSQL's user can enter it."""
     with tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=os.environ.get("BENCH_DIR")) as folder:
         require_space(Path(folder), 4 * SCALE, "put")
@@ -226,16 +229,22 @@ def report_rates(figure, base, own, ratio_min):
 def rate():
     with running() as cluster, postgres() as port:
         stock = filled(cluster)
-        base, own, base_popular, own_popular = medians(
-            lambda: pgbench(port, SPREAD),
-            lambda: wrk(stock, SPREAD).per_second,
+        base, own = medians(lambda: pgbench(port, SPREAD), lambda: wrk(stock, SPREAD).per_second)
+        check_conservation(stock)
+    yield report_rates("PostgreSQL and one node, with an id and a hold", base, own, 2)
+
+
+def popular():
+    with running() as cluster, postgres() as port:
+        stock = filled(cluster)
+        base, own, own_spread = medians(
             lambda: pgbench(port, POPULAR),
             lambda: wrk(stock, POPULAR).per_second,
+            lambda: wrk(stock, SPREAD).per_second,
         )
         check_conservation(stock)
-    yield report_rates("PostgreSQL and one node, with an id and a hold", base, own, 1.5)
-    yield report_rates("the same, with one item in every basket", base_popular, own_popular, 1)
-    yield report_rates("one node, without and with that item", own, own_popular, 0.8)
+    yield report_rates("PostgreSQL and one node, one item in every basket", base, own, 1)
+    yield report_rates("one node, without and with that item", own_spread, own, 0.8)
 
 
 def slow():
@@ -250,7 +259,7 @@ def slow():
             base, own = medians(lambda: pgbench(port, POPULAR), lambda: wrk(stock, POPULAR).per_second)
             check_conservation(stock)
     yield report_rates(
-        f"PostgreSQL and one node, one item in every basket, {FLUSH_MS} ms for each flush", base, own, 10
+        f"PostgreSQL and one node, one item in every basket, {FLUSH_MS} ms for each flush", base, own, 20
     )
 
 
@@ -384,15 +393,22 @@ def due():
 def three():
     with running(3) as cluster, etcd() as etcd_rate:
         stock = filled(cluster)
-        base, own, forwarded = medians(
-            etcd_rate,
+        base, own = medians(etcd_rate, lambda: wrk(stock, SPREAD, kind="plain").per_second)
+        cluster.partition(stock.name, leader=1)
+        check_conservation(stock)
+    yield report_rates("etcd and three nodes, at the leader", base, own, 1)
+
+
+def follower():
+    with running(3) as cluster:
+        stock = filled(cluster)
+        direct, forwarded = medians(
             lambda: wrk(stock, SPREAD, kind="plain").per_second,
             lambda: wrk(stock, SPREAD, node_id=2, kind="plain").per_second,
         )
         cluster.partition(stock.name, leader=1)
         check_conservation(stock)
-    yield report_rates("etcd and three nodes, at the leader", base, own, 1)
-    yield report("baskets a second: three nodes, at a follower", f"{forwarded:,.0f}")
+    yield report_rates("three nodes, at the leader and at a follower", direct, forwarded, 0.85)
 
 
 def produce_ms(producer, topic):
@@ -472,4 +488,6 @@ def memory():
 
 
 if __name__ == "__main__":
-    run_parts(__doc__, by_name(rate, slow, restart, lists, due, imports, memory, three, caller, unused))
+    run_parts(
+        __doc__, by_name(rate, popular, slow, restart, lists, due, imports, memory, three, follower, caller, unused)
+    )
