@@ -105,7 +105,7 @@ FIGURES += [
     Figure("readers_cpu_s_gb", "… broker CPU", "s/GB"),
     Figure("readers_disk_gb", "… read from the disk", "GB"),
     Figure("backup_on_cpu_s_gb", "produce 1 GB with the backup on: broker CPU", "s/GB"),
-    Figure("backup_times", "… relative to the backup off", "×", reach=1.8, absolute=True),
+    Figure("backup_times", "… relative to the backup off", "×", reach=1.6, absolute=True),
 ]
 for load, load_title in {"five": "five batches of 16 KiB in flight", "one": "16 producers on one partition"}.items():
     FIGURES += [
@@ -525,11 +525,11 @@ def tools_table(medians):
 
 
 def ceilings_table(medians):
-    """Formats the ceilings of the single threads as a Markdown table, the lowest first. Empty if they were not measured."""
+    """Formats the ceilings of threads and locks as a Markdown table, the lowest first. Empty if they were not measured."""
     lines = [
         f"| {variant} | {key.removeprefix(CEILING_PREFIX)} | {shown(found[key])} |"
         for variant, found in medians.items()
         for key in sorted(found, key=found.get)
         if key.startswith(CEILING_PREFIX)
     ]
-    return "\n".join(["| broker | thread | ceiling in MB/s |", "|---|---|--:|", *lines]) if lines else ""
+    return "\n".join(["| broker | thread or lock | ceiling in MB/s |", "|---|---|--:|", *lines]) if lines else ""

@@ -282,7 +282,7 @@ ROWS = {
     "sweeps": Row(loads.sweeps, 20, reserved_gb=10, is_cluster=True, delays_flushes=True),
     "limit-fast": Row(write_limit.this_disk, 20, reserved_gb=10),
     "limit-slow": Row(write_limit.slow_flushes, 25, reserved_gb=10, delays_flushes=True),
-    "ceilings": Row(write_limit.thread_ceilings, 8, reserved_gb=5, with_kafka=False),
+    "ceilings": Row(write_limit.all_ceilings, 16, reserved_gb=5, with_kafka=False),
     "idle-consumers": Row(many_clients.idle_consumers),
     "commits": Row(many_clients.commits),
     "produce": Row(throughput.produce, 5, from_memory=True),

@@ -1,7 +1,9 @@
 """Writes at the limit of the disk, on one node. The limit is the bytes in flight, divided by the added time of a flush."""
 
+import os
 from collections.abc import Callable
 from dataclasses import replace
+from unittest import mock
 
 from bench import ceilings, delays, measure
 from bench.delays import CLOUD_FLUSH_MS, flushes_slower_by
@@ -9,6 +11,7 @@ from bench.figures import CEILING_PREFIX, LIMIT_PARTITIONS
 from bench.loads import JVM_WARM_UP_SECONDS, SECONDS, WARM_UP_SECONDS, Producers
 from tests.harness.broker import Broker
 from tests.harness.checks import check
+from tests.harness.console.web import add_console
 
 HARD_DISK_FLUSH_MS = 10
 # Like Java's defaults.
@@ -70,3 +73,19 @@ def thread_ceilings(make: Callable[[], Broker], scale: float) -> dict[str, float
         found = ceilings.ceilings_mb_s(before, ceilings.threads_of(broker.pid()), sent_bytes)
     check(found, "no thread has a busy time in /proc/PID/task/*/schedstat")
     return {"ceiling_mb_s": min(found.values())} | {CEILING_PREFIX + name: mb_s for name, mb_s in found.items()}
+
+
+def lock_ceilings(make: Callable[[], Broker], scale: float) -> dict[str, float]:
+    """The same load on another broker, because the measurement of locks slows the threads."""
+    load = WIDE[300]
+    with mock.patch.dict(os.environ, YEOUL_LOCK_TIMES="1"), add_console(make()) as broker:
+        prepare(broker, load, scale)
+        before = ceilings.held_seconds_of(broker)
+        sent_bytes = load.send(broker, SECONDS * scale)["bytes"]
+        found = ceilings.lock_ceilings_mb_s(before, ceilings.held_seconds_of(broker), sent_bytes)
+    check(found, "the broker reports no times of its locks")
+    return {CEILING_PREFIX + name: mb_s for name, mb_s in found.items()}
+
+
+def all_ceilings(make: Callable[[], Broker], scale: float) -> dict[str, float]:
+    return thread_ceilings(make, scale) | lock_ceilings(make, scale)

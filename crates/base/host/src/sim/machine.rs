@@ -13,7 +13,7 @@ use super::device::{Device, DiskSpeed};
 use super::faults::Faults;
 use super::file::{Inode, IsSpared};
 use super::names::{NameChange, Names, Node, files, reachable};
-use crate::threads::{Condvar, uptime};
+use crate::threads::{Condvar, Exclusive, uptime};
 use crate::{OpenMode, Random};
 
 /// The size that the disk reports, in bytes.
@@ -184,7 +184,7 @@ impl Machine {
     /// Waits while changes of this file are held and the process runs.
     pub(super) fn wait_while_held(&self, path: &Path, boot: u64) {
         let path = path.to_string_lossy();
-        let mut state = self.state.lock();
+        let mut state = Exclusive::new(self.state.lock());
         while self.check_power(boot).is_ok() {
             let mut holds = state.holds.iter_mut();
             let Some((_, reached)) = holds.find(|(part, _)| path.contains(part.as_str())) else { return };
@@ -195,7 +195,7 @@ impl Machine {
 
     /// Executes an operation of the disk, and waits until it ends or the process is killed.
     pub(super) fn operate(&self, boot: u64, bytes: u64, flushes: u64) -> Result<(), NoPower> {
-        let mut state = self.state.lock();
+        let mut state = Exclusive::new(self.state.lock());
         self.check_power(boot)?;
         let Some(end) = state.device.enqueue(bytes, flushes, uptime()) else { return Ok(()) };
         while uptime() < end {

@@ -3,7 +3,7 @@
 use std::ptr;
 use std::time::Duration;
 
-use super::{MutexGuard, scheduler, unlocked, uptime};
+use super::{Exclusive, MutexGuard, scheduler, unlocked, uptime};
 
 /// Blocks threads until another one notifies them.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ impl Condvar {
     /// Releases the lock, blocks until a notification, and takes the lock again.
     pub fn wait<T: ?Sized>(&self, guard: &mut MutexGuard<'_, T>) {
         match scheduler::current() {
-            None => self.0.wait(guard),
+            None => Exclusive::interrupt(guard, |guard| self.0.wait(guard)),
             Some(scheduler) => {
                 unlocked(guard, || scheduler.wait(Some(self.event()), None));
             }
@@ -39,7 +39,7 @@ impl Condvar {
     /// Like [`wait`](Condvar::wait), but at most for this duration.
     pub fn wait_for<T: ?Sized>(&self, guard: &mut MutexGuard<'_, T>, timeout: Duration) -> WaitTimeoutResult {
         let timed_out = match scheduler::current() {
-            None => self.0.wait_for(guard, timeout).timed_out(),
+            None => Exclusive::interrupt(guard, |guard| self.0.wait_for(guard, timeout).timed_out()),
             Some(scheduler) => !unlocked(guard, || scheduler.wait(Some(self.event()), Some(timeout))),
         };
         WaitTimeoutResult(timed_out)

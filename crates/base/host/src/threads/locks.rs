@@ -1,8 +1,53 @@
 //! Locks without poisoning.
 
-pub use parking_lot::{MutexGuard, RwLockReadGuard, RwLockWriteGuard};
+use std::ops::{Deref, DerefMut};
 
+pub use parking_lot::RwLockReadGuard;
+
+use super::hold_times::Hold;
 use super::scheduler;
+
+/// Holds a [`Mutex`] until it is dropped.
+pub type MutexGuard<'a, T> = Exclusive<parking_lot::MutexGuard<'a, T>>;
+/// Holds an [`RwLock`] for writing until it is dropped.
+pub type RwLockWriteGuard<'a, T> = Exclusive<parking_lot::RwLockWriteGuard<'a, T>>;
+
+/// The guard of a lock that no other thread can hold meanwhile.
+#[derive(Debug)]
+#[must_use = "the lock is released at once"]
+pub struct Exclusive<G> {
+    // The guard is dropped first, so the accounting of the hold does not prolong it.
+    guard: G,
+    hold: Option<Box<Hold>>,
+}
+
+impl<G: Deref> Exclusive<G> {
+    pub(crate) fn new(guard: G) -> Exclusive<G> {
+        Exclusive { hold: Hold::begin(&*guard), guard }
+    }
+
+    /// Runs work that releases the lock, and takes it again.
+    pub(super) fn interrupt<R>(this: &mut Self, work: impl FnOnce(&mut G) -> R) -> R {
+        this.hold = None;
+        let result = work(&mut this.guard);
+        this.hold = Hold::begin(&*this.guard);
+        result
+    }
+}
+
+impl<G: Deref> Deref for Exclusive<G> {
+    type Target = G::Target;
+
+    fn deref(&self) -> &G::Target {
+        &self.guard
+    }
+}
+
+impl<G: DerefMut> DerefMut for Exclusive<G> {
+    fn deref_mut(&mut self) -> &mut G::Target {
+        &mut self.guard
+    }
+}
 
 /// A lock for one thread at a time.
 #[derive(Debug, Default)]
@@ -18,12 +63,12 @@ impl<T> Mutex<T> {
 impl<T: ?Sized> Mutex<T> {
     /// Blocks until the lock is free, and takes it.
     pub fn lock(&self) -> MutexGuard<'_, T> {
-        acquire(|| self.0.try_lock(), || self.0.lock())
+        Exclusive::new(acquire(|| self.0.try_lock(), || self.0.lock()))
     }
 
     /// Takes the lock if it is free.
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
-        self.0.try_lock()
+        self.0.try_lock().map(Exclusive::new)
     }
 }
 
@@ -46,7 +91,7 @@ impl<T: ?Sized> RwLock<T> {
 
     /// Blocks until the lock is free, and takes it for writing.
     pub fn write(&self) -> RwLockWriteGuard<'_, T> {
-        acquire(|| self.0.try_write(), || self.0.write())
+        Exclusive::new(acquire(|| self.0.try_write(), || self.0.write()))
     }
 
     /// Returns the value without locking, because the caller has the only reference.
@@ -73,10 +118,12 @@ fn acquire<G>(try_lock: impl Fn() -> Option<G>, lock: impl FnOnce() -> G) -> G {
 
 /// Releases the lock during `work`, and takes it again afterwards.
 pub fn unlocked<T: ?Sized, R>(guard: &mut MutexGuard<'_, T>, work: impl FnOnce() -> R) -> R {
-    let mutex = MutexGuard::mutex(guard);
-    MutexGuard::unlocked(guard, || {
-        let _wait = WaitUntilFree(mutex);
-        work()
+    Exclusive::interrupt(guard, |guard| {
+        let mutex = parking_lot::MutexGuard::mutex(guard);
+        parking_lot::MutexGuard::unlocked(guard, || {
+            let _wait = WaitUntilFree(mutex);
+            work()
+        })
     })
 }
 

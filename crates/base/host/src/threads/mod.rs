@@ -5,6 +5,7 @@
 
 mod channel;
 mod condvar;
+mod hold_times;
 mod locks;
 mod scheduler;
 mod spawn;
@@ -14,7 +15,8 @@ use std::time::{Duration, Instant};
 
 pub use channel::{Receiver, Sender, channel};
 pub use condvar::{Condvar, WaitTimeoutResult};
-pub use locks::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, unlocked};
+pub use hold_times::{hold_times, start_hold_times};
+pub use locks::{Exclusive, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, unlocked};
 pub use scheduler::{Scheduler, simulate};
 pub use spawn::{JoinHandle, spawn};
 

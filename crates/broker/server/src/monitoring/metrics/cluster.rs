@@ -58,7 +58,22 @@ pub(super) fn of_process(status: &BrokerStatus) -> Vec<Family> {
         families
             .extend(disk.into_iter().filter_map(|(name, help, bytes)| Some(gauge(name, help, Value::whole(bytes?)))));
     }
+    families.extend(of_locks());
     families
+}
+
+/// Returns `None` unless the process measures its locks.
+fn of_locks() -> Option<Family> {
+    let times = host::threads::hold_times();
+    if times.is_empty() {
+        return None;
+    }
+
+    let mut family = Family::gauge("yeoul_lock_held_seconds", "Time for which the busiest lock of a type was held");
+    for (value_type, time) in times {
+        family.add(vec![("type", value_type.to_owned())], Value::Gauge(time.as_secs_f64()));
+    }
+    Some(family)
 }
 
 /// Returns the idle share since an earlier scrape. The same threads do the work of both of Kafka's pools.
