@@ -432,9 +432,9 @@ impl Segment {
         self.state.write().append(self.base_offset, batch, index_interval_bytes)
     }
 
-    /// Writes the new index entries to the index files, and flushes the files if `sync` is set. Call this before the
-    /// recovery point advances, because a later start uses the indexes below it. The transaction index is always
-    /// flushed, because its checksum follows. No other thread may append.
+    /// Writes the new index entries to the index files, and flushes the files if `sync` is set. The transaction
+    /// index is always flushed, because its checksum follows. A later start relies on it below the recovery point, but
+    /// restores the missing end of the other indexes. No other thread may append.
     ///
     /// # Errors
     /// `Io` or `Index` if a write or a flush fails. The unwritten entries stay in memory for the next call.
@@ -443,12 +443,28 @@ impl Segment {
         self.flush_guarded(sync)
     }
 
-    /// Does the same. The caller holds `flushing`.
+    /// Does the same only for the offset index and the time index, without a flush of their files.
+    pub(crate) fn flush_sparse_indexes(&self) -> Result<(), SegmentError> {
+        let _guard = self.flushing.lock();
+        self.write_sparse_indexes(false)
+    }
+
+    /// Does the same only for the transaction index.
+    pub(crate) fn flush_transaction_index(&self) -> Result<(), SegmentError> {
+        let _guard = self.flushing.lock();
+        self.flush_aborted()
+    }
+
+    /// The caller holds `flushing`.
     fn flush_guarded(&self, sync: bool) -> Result<(), SegmentError> {
+        self.write_sparse_indexes(sync)?;
+        self.flush_aborted()
+    }
+
+    fn write_sparse_indexes(&self, sync: bool) -> Result<(), SegmentError> {
         self.verify_new_times()?;
         self.flush_index(names::OFFSET_INDEX, sync, |state| &mut state.offsets)?;
-        self.flush_index(names::TIME_INDEX, sync, |state| &mut state.times)?;
-        self.flush_aborted()
+        self.flush_index(names::TIME_INDEX, sync, |state| &mut state.times)
     }
 
     /// The next start trusts the time index of a segment without a mark, so no entry may come from an unverified

@@ -152,7 +152,11 @@ impl LockedSegments<'_> {
                 break;
             }
             let is_active = active.as_ref().is_some_and(|active| active.base_offset() == segment.base_offset());
-            segment.flush_indexes(!is_active)?;
+            if is_active {
+                segment.flush_transaction_index()?
+            } else {
+                segment.flush_indexes(true)?
+            }
             // A segment writer flushes its writes.
             if segment.next_offset() > self.state.offsets.flushed_end() {
                 self.flush_segment(&segment)?;
@@ -160,6 +164,15 @@ impl LockedSegments<'_> {
             if !is_active {
                 segment.release_file();
             }
+        }
+
+        // A recovery reads the batches after the last snapshot anyway, so it also restores their index entries.
+        if self.destage.indexes_are_due
+            && !self.state.status.is_deleted()
+            && let Some(segment) = self.segments.active()
+        {
+            segment.flush_sparse_indexes()?;
+            self.destage.indexes_are_due = false;
         }
 
         // The file can be open without new records: the last checkpoint kept it, or this one has released its space.

@@ -117,6 +117,8 @@ pub(in crate::log) struct DestageState {
     unfinished_swap: Option<Swap>,
     /// Offsets of the last two producer snapshots that do not belong to a segment.
     kept_snapshots: [Option<i64>; 2],
+    /// The sparse indexes of the active segment can end before the newest snapshot, where a recovery begins.
+    indexes_are_due: bool,
 }
 
 /// The files that a start has found. A new log has none.

@@ -215,6 +215,7 @@ impl LockedSegments<'_> {
         }
 
         self.destage.kept_snapshots = [newest, Some(offset)];
+        self.destage.indexes_are_due = true;
         if let Some(oldest) = oldest {
             self.segments.remove_snapshot(oldest);
         }

@@ -95,11 +95,9 @@ struct PartitionBatch {
 }
 
 impl PartitionBatch {
-    fn append_if_ready(&mut self, turn: Option<&JournalTurn>, pass: &mut Pass<'_>) {
-        let is_ready =
-            |dir: &Arc<LogDir>| turn.is_some_and(|turn| Arc::ptr_eq(&turn.log_dir, dir)) || !dir.journal().is_busy();
+    fn append_if_ready(&mut self, pass: &mut Pass<'_>) {
         self.state = match self.take_state() {
-            BatchState::Waiting(pending) if !pass.is_paused() && is_ready(&pending.partition.log_dir) => {
+            BatchState::Waiting(pending) if !pass.is_paused() && pass.may_append_to(&pending.partition.log_dir) => {
                 append(pending, self.index, pass)
             }
             unchanged => unchanged,
@@ -188,12 +186,24 @@ struct Pass<'a> {
     catch_up: &'a mut CatchUp,
     decompression: &'a mut Decompression,
     now_ms: i64,
+    /// The log directories that this pass has met, and whether each has room for the request.
+    log_dirs: Vec<(Arc<LogDir>, bool)>,
 }
 
 impl Pass<'_> {
     /// Whether all remaining batches must wait, which keeps their order.
     fn is_paused(&self) -> bool {
         self.catch_up.is_due() || self.decompression.is_due()
+    }
+
+    /// Asks each journal only once, because all cores share the lock of its queue.
+    fn may_append_to(&mut self, log_dir: &Arc<LogDir>) -> bool {
+        if let Some((_, has_room)) = self.log_dirs.iter().find(|(known, _)| Arc::ptr_eq(known, log_dir)) {
+            return *has_room;
+        }
+        let has_room = !log_dir.journal().is_busy();
+        self.log_dirs.push((Arc::clone(log_dir), has_room));
+        has_room
     }
 }
 
@@ -251,10 +261,11 @@ impl Work {
             catch_up: &mut self.catch_up,
             decompression: &mut self.decompression,
             now_ms,
+            log_dirs: Vec::from_iter(turn.map(|turn| (Arc::clone(&turn.log_dir), true))),
         };
 
         while let Some(batch) = batches.next() {
-            batch.append_if_ready(turn, &mut pass);
+            batch.append_if_ready(&mut pass);
             // Decompressing a batch of some kilobytes can produce hundreds of megabytes.
             if batches.peek().is_some() && !pass.is_paused() && clock.monotonic() - begun > TURN_MAX {
                 self.is_long = true;
@@ -262,7 +273,7 @@ impl Work {
                     for batch in batches {
                         // Other requests get the permit between two batches.
                         pass.decompression.release();
-                        batch.append_if_ready(turn, &mut pass);
+                        batch.append_if_ready(&mut pass);
                     }
                 });
                 break;
