@@ -2,6 +2,7 @@
 //!
 //! 1. The receiving broker passes a put to the leader (`request`).
 //! 2. The leader decides and appends the waiting puts, one round at a time (`rounds`).
+//!    A round need not wait for the commit of the previous one (`uncommitted`).
 //! 3. The same rounds run the puts that values have stored for their expiry (`expiries`).
 //!
 //! An [`Obstacle`] always means that the attempt has appended nothing, and never will. Nothing else permits another
@@ -13,6 +14,7 @@ pub(crate) mod json;
 mod reads;
 mod request;
 mod rounds;
+mod uncommitted;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -20,6 +20,10 @@ pub(super) struct Questions {
     pub(super) keys: Vec<Vec<String>>,
     pub(super) ids: BTreeSet<String>,
     pub(super) expiry_count_max: usize,
+    /// The values that the uncommitted rounds have left. They replace those of the index.
+    pub(super) uncommitted_values: Values,
+    /// The last timestamp of these rounds, if there are any.
+    pub(super) uncommitted_timestamp: Option<i64>,
 }
 
 /// The answers, all at one end of the log.
@@ -35,6 +39,8 @@ pub(super) struct Readings {
     pub(super) expiries: Vec<DueExpiry>,
     /// The offsets of the due expiries that cannot run.
     pub(super) stuck_expiries: Vec<i64>,
+    /// Whether it has no answers, because an expiry is due that an uncommitted round can have ended.
+    pub(super) needs_commits: bool,
 }
 
 /// What the log says about an id.
@@ -66,8 +72,15 @@ pub(super) async fn with_index<T: Send + 'static>(
 /// Blocks on the disk. The puts and the expiries each have their own limit for bytes, so neither starves the other.
 pub(super) fn read(questions: Questions, index: &mut ReplicaIndex, source: &mut Source<'_>) -> Outcome<Readings> {
     let now_ms = source.lookups.node.host.clock.now_ms();
-    let time = RoundTime { now_ms, timestamp: index.index.ledger.next_timestamp(now_ms) };
-    let mut reader = Reader { index, source, readings: Readings { time, ..Readings::default() }, bytes: 0 };
+    let ledger = &index.index.ledger;
+    if questions.uncommitted_timestamp.is_some() && ledger.due_expiries(now_ms).next().is_some() {
+        return Ok(Readings { needs_commits: true, ..Readings::default() });
+    }
+
+    let timestamp = ledger.next_timestamp(now_ms).max(questions.uncommitted_timestamp.unwrap_or(i64::MIN));
+    let time = RoundTime { now_ms, timestamp };
+    let readings = Readings { time, values: questions.uncommitted_values, ..Readings::default() };
+    let mut reader = Reader { index, source, readings, bytes: 0 };
 
     for id in questions.ids {
         let state = reader.read_id(&id).unwrap_or_else(|error| IdState::Unreadable(error.to_string()));
@@ -84,8 +97,11 @@ pub(super) fn read(questions: Questions, index: &mut ReplicaIndex, source: &mut 
         }
     }
 
-    reader.bytes = 0;
-    reader.read_expiries(questions.expiry_count_max);
+    // The reads can have advanced the index to a further due expiry.
+    if questions.uncommitted_timestamp.is_none() {
+        reader.bytes = 0;
+        reader.read_expiries(questions.expiry_count_max);
+    }
     Ok(reader.readings)
 }
 

@@ -1,26 +1,29 @@
-//! The leader's rounds. One runs at a time for each topic, so it knows each earlier put.
+//! The leader's rounds. One decides at a time for each topic, so it knows each earlier put.
 //!
 //! 1. Take the waiting puts. A due expiry also starts a round.
 //! 2. Confirm the metadata and the leadership.
-//! 3. Wait until the log's end is committed and stable, and read the values, the ids and the due expiries (`reads`).
-//! 4. Decide each expiry and each put, and append its records as one batch (`appends`).
-//! 5. Wait once for the flush and the commit. Then answer all puts, including the refusals.
+//! 3. Wait until each record of the log is committed and stable, or belongs to an `uncommitted` round.
+//!    Read the values, the ids and the due expiries (`reads`).
+//! 4. Decide each expiry and each put, and append its records as one batch (`appends`). The next round can begin.
+//! 5. Wait once for the flush and the commit, also of the earlier rounds. Then answer all puts, including the refusals.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use host::threads::Mutex;
 use lookup::put::{ExpiryPace, size_bytes};
 use lookup::{Obstacle, View};
 use metadata::PUT_VERSION;
 use protocol::messages::ForwardedPut;
 use protocol::{Uuid, ledger};
 use replica::Replica;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::appends::Round;
 use super::expiries::await_due;
 use super::reads::{Questions, read, with_index};
+use super::uncommitted::{Basis, Decided, Uncommitted};
 use super::{Attempt, CHANGING, unknown_outcome};
 use crate::lookups::pools::owner;
 use crate::lookups::request::RETRY;
@@ -32,6 +35,8 @@ use crate::partitions::{JournalTurn, Partition};
 use crate::security::shares::Lease;
 
 const PUTS_MAX: usize = 128;
+/// The rounds without an answer. With more of them, each would have fewer puts for its fixed costs.
+const ROUNDS_MAX: u32 = 3;
 /// The time after a failed round in which expiries start no other.
 const EXPIRY_PAUSE: Duration = Duration::from_millis(250);
 const OTHER_VIEW: &str = "the brokers have other metadata, so a leader may have changed";
@@ -61,86 +66,218 @@ pub(super) async fn submit(lookups: &Arc<Lookups>, put: ForwardedPut, deadline: 
     }
 }
 
-/// Runs one round at a time. So each round starts after its puts have arrived.
+/// Decides one round at a time. So each round starts after its puts have arrived.
 pub(in crate::lookups) async fn run(
     lookups: &Arc<Lookups>,
     topic: &IndexedTopic,
-    mut arrivals: mpsc::UnboundedReceiver<Waiter>,
+    arrivals: mpsc::UnboundedReceiver<Waiter>,
 ) {
-    let mut waiters: Vec<Waiter> = Vec::new();
-    let mut paused_until = None;
-    let mut pace = ExpiryPace::default();
-    loop {
-        if waiters.is_empty() {
-            tokio::select! {
-                biased;
-                count = arrivals.recv_many(&mut waiters, PUTS_MAX) => if count == 0 { return },
-                () = await_due(lookups, topic, paused_until) => {}
-            }
-        }
-        waiters.retain(|waiter| !waiter.result.is_closed());
-
-        paused_until = None;
-        if let Err(obstacle) = Box::pin(run_round(lookups, topic, &mut waiters, &mut pace)).await {
-            paused_until = Some(Instant::now() + EXPIRY_PAUSE);
-            for waiter in waiters.drain(..) {
-                let _ = waiter.result.send(Err(obstacle.clone()));
-            }
-        }
+    let places = Semaphore::new(ROUNDS_MAX as usize);
+    let pace = Mutex::default();
+    let (appended, unanswered) = mpsc::unbounded_channel();
+    let decider = Decider { lookups, topic, pace: &pace, waiters: Vec::new(), uncommitted: Uncommitted::default() };
+    tokio::select! {
+        biased;
+        () = answer_in_order(topic, &pace, unanswered) => {}
+        () = decider.run(arrivals, &places, appended) => {}
     }
 }
 
-/// Removes the puts that it answers. The others have appended nothing: they join the next round, or get its error.
-async fn run_round(
-    lookups: &Arc<Lookups>,
-    topic: &IndexedTopic,
-    waiters: &mut Vec<Waiter>,
-    pace: &mut ExpiryPace,
-) -> Result<(), Obstacle> {
-    // A former leader would refuse by outdated values, and no failed commit would reveal that.
-    confirm_metadata(&lookups.node, &lookups.membership).await?;
-    let erasures = lookups.partitions.erasures.digest(topic.id);
-    let leadership = leadership(lookups, topic.id)?;
-    // The sender can know an erasure that this broker does not hide yet.
-    for waiter in waiters.extract_if(.., |it| it.put.view[..] != leadership.view.digest) {
-        let _ = waiter.result.send(Err(OTHER_VIEW.into()));
+/// A round whose answers wait for its commit.
+struct AppendedRound<'a> {
+    round: Round<'a>,
+    attempts: Vec<(Waiter, Attempt)>,
+    /// Whether it has appended nothing, and its refusals rest on earlier rounds that were not committed yet.
+    shares_last_commit: bool,
+    appended_at: Instant,
+    _place: SemaphorePermit<'a>,
+}
+
+/// Steps 1 to 4.
+struct Decider<'a> {
+    lookups: &'a Arc<Lookups>,
+    topic: &'a IndexedTopic,
+    pace: &'a Mutex<ExpiryPace>,
+    /// They have appended nothing: they join the next round, or get its error.
+    waiters: Vec<Waiter>,
+    uncommitted: Uncommitted,
+}
+
+/// When the next round can begin.
+enum NextRound {
+    AtOnce,
+    /// Only the index knows the expiries and the ids, and it has only committed records.
+    AfterCommits,
+}
+
+impl<'a> Decider<'a> {
+    async fn run(
+        mut self,
+        mut arrivals: mpsc::UnboundedReceiver<Waiter>,
+        places: &'a Semaphore,
+        appended: mpsc::UnboundedSender<AppendedRound<'a>>,
+    ) {
+        let mut paused_until = None;
+        while let Ok(place) = places.acquire().await {
+            if self.waiters.is_empty() {
+                tokio::select! {
+                    biased;
+                    count = arrivals.recv_many(&mut self.waiters, PUTS_MAX) => if count == 0 { return },
+                    // All rounds have their answers. An idle topic must not keep their values.
+                    _ = places.acquire_many(ROUNDS_MAX - 1), if !self.uncommitted.is_empty() => {
+                        self.uncommitted.clear();
+                        continue;
+                    }
+                    () = await_due(self.lookups, self.topic, paused_until) => {}
+                }
+            }
+            self.waiters.retain(|waiter| !waiter.result.is_closed());
+
+            let outcome = Box::pin(self.decide(place, &appended)).await;
+            paused_until = outcome.is_err().then(|| Instant::now() + EXPIRY_PAUSE);
+            if let Err(obstacle) = &outcome {
+                for waiter in self.waiters.drain(..) {
+                    let _ = waiter.result.send(Err(obstacle.clone()));
+                }
+            }
+            if let Err(_) | Ok(NextRound::AfterCommits) = outcome {
+                drop(places.acquire_many(ROUNDS_MAX).await);
+                self.uncommitted.clear();
+            }
+        }
     }
 
-    let preparation = timeout(WORK_TIMEOUT, prepare(lookups, topic, leadership, waiters, pace)).await;
-    let (mut round, bytes, turn) = preparation.or(Err("the disk or a follower does not answer in time"))??;
+    /// Passes the puts that it decides to `appended`.
+    async fn decide(
+        &mut self,
+        place: SemaphorePermit<'a>,
+        appended: &mpsc::UnboundedSender<AppendedRound<'a>>,
+    ) -> Result<NextRound, Obstacle> {
+        // A former leader would refuse by outdated values, and no failed commit would reveal that.
+        let (lookups, topic_id) = (self.lookups, self.topic.id);
+        confirm_metadata(&lookups.node, &lookups.membership).await?;
+        let erasures = lookups.partitions.erasures.digest(topic_id);
+        let Leadership { partition, view, has_ledger } = leadership(lookups, topic_id)?;
+        // The sender can know an erasure that this broker does not hide yet.
+        for waiter in self.waiters.extract_if(.., |it| it.put.view[..] != view.digest) {
+            let _ = waiter.result.send(Err(OTHER_VIEW.into()));
+        }
 
-    // No wait may come between these checks and the appends.
-    round.partition.check(Replica::check_produce).or(Err("its leader or its in-sync replicas are changing"))?;
-    if lookups.partitions.tier.last_upload.has_closed(&round.partition) {
+        let basis = Basis::of(partition, erasures);
+        let preparation = timeout(WORK_TIMEOUT, self.prepare(&basis, has_ledger)).await;
+        let (mut round, bytes, turn) = preparation.or(Err("the disk or a follower does not answer in time"))??;
+        if round.readings.needs_commits {
+            return Ok(NextRound::AfterCommits);
+        }
+
+        // No wait may come between these checks and the appends.
+        check_unchanged(lookups, &basis)?;
+        self.waiters.retain(|waiter| !waiter.result.is_closed());
+        let first_offset = round.end_offset;
+        let has_expiries = !round.readings.expiries.is_empty() || !round.readings.stuck_expiries.is_empty();
+        let puts = self.waiters.iter().map(|waiter| &waiter.put);
+        let execute = || (round.run_expiries(), round.execute_first(puts));
+        let (expired, attempts) =
+            if bytes > LARGE_REQUEST_BYTES { long_work::run_blocking(execute) } else { execute() };
+        let attempts = Vec::from_iter(self.waiters.drain(..attempts.len()).zip(attempts));
+        drop(turn);
+
+        let appended_at = Instant::now();
+        let has_appends = round.end_offset > first_offset;
+        let shares_last_commit = !has_appends && !self.uncommitted.is_empty();
+        if has_appends {
+            let ids = attempts.iter().filter_map(|(waiter, _)| waiter.put.id.clone()).collect();
+            let values = std::mem::take(&mut round.readings.values);
+            let timestamp = round.readings.time.timestamp;
+            self.uncommitted.push(Decided { basis, appended_at, end_offset: round.end_offset, timestamp, values, ids });
+        }
+        let _ = appended.send(AppendedRound { round, attempts, shares_last_commit, appended_at, _place: place });
+
+        expired.map_err(|error| error.to_string())?;
+        Ok(if has_expiries || !self.waiters.is_empty() { NextRound::AfterCommits } else { NextRound::AtOnce })
+    }
+
+    /// Does all waits that precede the appends. It changes no log, so a timeout can drop it.
+    /// Also returns the size of all writes.
+    async fn prepare(
+        &mut self,
+        basis: &Basis,
+        has_ledger: bool,
+    ) -> Result<(Round<'a>, usize, Option<JournalTurn>), Obstacle> {
+        let lookups = self.lookups;
+        let partition = Arc::clone(&basis.partition);
+        let pass = lookups.node.pass_hold().await;
+        // The end comes first. The values are then at least as new, and with any later record the appends fail.
+        let end_offset = match self.uncommitted.end_offset(basis, Instant::now()) {
+            Some(end_offset) => end_offset,
+            None => await_stable_end(&partition).await?,
+        };
+
+        let puts = || self.waiters.iter().map(|waiter| &waiter.put);
+        let keys = Vec::from_iter(puts().map(|put| Vec::from_iter(put.writes.iter().map(|write| write.key.clone()))));
+        let questions = Questions {
+            uncommitted_values: self.uncommitted.values(keys.iter().flatten()),
+            uncommitted_timestamp: self.uncommitted.timestamp(),
+            keys,
+            // A put whose id has no answer waits for the next round.
+            ids: puts().filter_map(|put| put.id.clone()).filter(|id| !self.uncommitted.has_id(id)).collect(),
+            expiry_count_max: self.pace.lock().expiries_per_round(self.waiters.len()),
+        };
+        let readings = with_index(lookups, self.topic, &partition, |index, source| read(questions, index, source));
+        let readings = readings.await?;
+
+        let all_writes = puts().map(|put| &put.writes).chain(readings.expiries.iter().map(|expiry| &expiry.writes));
+        let bytes = all_writes.map(|writes| size_bytes(writes)).sum();
+        let turn = if partition.log_dir.journal().is_busy() { partition.await_turn(bytes).await } else { None };
+        Ok((Round { lookups, pass, partition, has_ledger, readings, end_offset, appends: Vec::new() }, bytes, turn))
+    }
+}
+
+/// Fails unless a round may still append what it decides on its readings.
+fn check_unchanged(lookups: &Lookups, basis: &Basis) -> Result<(), Obstacle> {
+    let partition = &basis.partition;
+    partition.check(Replica::check_produce).or(Err("its leader or its in-sync replicas are changing"))?;
+    if lookups.partitions.tier.last_upload.has_closed(partition) {
         return Err("its leader is stopping".into());
     }
     // An expiry that an erasure has just cancelled would write the erased key again.
-    if lookups.partitions.erasures.digest(topic.id) != erasures {
+    if lookups.partitions.erasures.digest(partition.log.id().topic_id) != basis.erasures {
         return Err("an erasure has begun".into());
     }
-    waiters.retain(|waiter| !waiter.result.is_closed());
-    let mut execute = || (round.run_expiries(), round.execute_first(waiters.iter().map(|waiter| &waiter.put)));
-    let (expired, attempts) = if bytes > LARGE_REQUEST_BYTES { long_work::run_blocking(execute) } else { execute() };
-    let decided = Vec::from_iter(waiters.drain(..attempts.len()).zip(attempts));
-    drop(turn);
-
-    // A refusal waits too, because it can rest on an earlier put of this round.
-    let stuck_expiries = std::mem::take(&mut round.readings.stuck_expiries);
-    let commit_began = Instant::now();
-    let commit = round.commit().await;
-    pace.note_commit(commit_began.elapsed());
-    for (waiter, attempt) in decided {
-        let attempt = match (attempt, commit) {
-            (Ok(_), Err(error)) => Ok(unknown_outcome(&format!("its commit has ended with {}", error.name()))),
-            (attempt, _) => attempt,
-        };
-        let _ = waiter.result.send(attempt);
+    if basis.is_truncated() {
+        return Err("its log has lost uncommitted records".into());
     }
+    Ok(())
+}
 
-    if !stuck_expiries.is_empty() {
-        topic.indexes.lock().await.postpone_expiries(&stuck_expiries, lookups.node.host.clock.now_ms());
+/// Step 5. A refusal waits too, because it can rest on an earlier put of its round or of an uncommitted one.
+/// The commit of a record covers all earlier ones.
+async fn answer_in_order(
+    topic: &IndexedTopic,
+    pace: &Mutex<ExpiryPace>,
+    mut rounds: mpsc::UnboundedReceiver<AppendedRound<'_>>,
+) {
+    let mut commit = Ok(());
+    while let Some(AppendedRound { mut round, attempts, shares_last_commit, appended_at, _place }) = rounds.recv().await
+    {
+        let stuck_expiries = std::mem::take(&mut round.readings.stuck_expiries);
+        let lookups = round.lookups;
+        if !shares_last_commit {
+            commit = round.commit().await;
+            pace.lock().note_commit(appended_at.elapsed());
+        }
+
+        for (waiter, attempt) in attempts {
+            let attempt = match (attempt, commit) {
+                (Ok(_), Err(error)) => Ok(unknown_outcome(&format!("its commit has ended with {}", error.name()))),
+                (attempt, _) => attempt,
+            };
+            let _ = waiter.result.send(attempt);
+        }
+        if !stuck_expiries.is_empty() {
+            topic.indexes.lock().await.postpone_expiries(&stuck_expiries, lookups.node.host.clock.now_ms());
+        }
     }
-    expired.map_err(|error| error.to_string().into())
 }
 
 /// What the newest metadata says about a topic with puts that this broker leads.
@@ -161,33 +298,6 @@ pub(super) fn leadership(lookups: &Lookups, topic_id: Uuid) -> Result<Leadership
     let view = view_of(lookups, &image.cluster, known)?;
     let partition = led_partitions(lookups, known)?.pop().ok_or("its leader has changed")?;
     Ok(Leadership { partition, view, has_ledger: image.features.level(PUT_VERSION) >= ledger::LEVEL })
-}
-
-/// Does all waits that precede the appends. It changes no log, so a timeout can drop it.
-/// Also returns the size of all writes.
-async fn prepare<'a>(
-    lookups: &'a Arc<Lookups>,
-    topic: &IndexedTopic,
-    Leadership { partition, has_ledger, .. }: Leadership,
-    waiters: &[Waiter],
-    pace: &ExpiryPace,
-) -> Result<(Round<'a>, usize, Option<JournalTurn>), Obstacle> {
-    let pass = lookups.node.pass_hold().await;
-    // The end comes first. The values are then at least as new, and with any later record the appends fail.
-    let end_offset = await_stable_end(&partition).await?;
-
-    let puts = || waiters.iter().map(|waiter| &waiter.put);
-    let questions = Questions {
-        keys: puts().map(|put| put.writes.iter().map(|write| write.key.clone()).collect()).collect(),
-        ids: puts().filter_map(|put| put.id.clone()).collect(),
-        expiry_count_max: pace.expiries_per_round(waiters.len()),
-    };
-    let readings = with_index(lookups, topic, &partition, |index, source| read(questions, index, source)).await?;
-
-    let all_writes = puts().map(|put| &put.writes).chain(readings.expiries.iter().map(|expiry| &expiry.writes));
-    let bytes = all_writes.map(|writes| size_bytes(writes)).sum();
-    let turn = if partition.log_dir.journal().is_busy() { partition.await_turn(bytes).await } else { None };
-    Ok((Round { lookups, pass, partition, has_ledger, readings, end_offset, appends: Vec::new() }, bytes, turn))
 }
 
 /// Returns the end of the log when the index can read up to it.

@@ -177,6 +177,36 @@ fn a_round_does_not_decide_on_the_uncommitted_tail_of_an_earlier_round() {
     });
 }
 
+/// The buyers never pause, so some round always awaits its commit.
+#[test]
+fn puts_succeed_again_after_a_stall() {
+    let patience = [("replica.lag.time.max.ms", "30000"), ("yeoul.replica.slow.ms", "30000")];
+    script_with(four_brokers(), &patience, |script| {
+        script.create_topic(creatable(-1, &[]), &[2, 3]);
+        must_write(script, 2, vec![add("pen", 0)]);
+        script.set_latency(2, 3, Duration::from_millis(50));
+        let healed_at = uptime() + Duration::from_secs(7);
+        script.cluster.disconnect(2, 3, healed_at);
+
+        let late_outcomes = script.retry(async move |connections| {
+            let buyer = |number: u64| {
+                let mut own = connections.another();
+                async move {
+                    tokio::time::sleep(Duration::from_millis(20 * number)).await;
+                    let mut last = None;
+                    while uptime() < healed_at + Duration::from_secs(3) {
+                        last = send(&mut own, 2, vec![add("pen", 1)]).await;
+                        tokio::time::sleep(Duration::from_millis(10)).await;
+                    }
+                    last.as_ref().map(outcome)
+                }
+            };
+            Some(join_all((0..4).map(buyer).collect::<Vec<_>>()).await)
+        });
+        assert_eq!(late_outcomes, vec![Some("NONE".to_owned()); 4]);
+    });
+}
+
 #[test]
 fn a_former_leader_does_not_say_sold_out() {
     attack(four_brokers(), &[2, 3, 4], &[], |script| {
