@@ -67,7 +67,7 @@ pub(crate) async fn store_once(
     }
 
     let key = folder.key(name);
-    let files = node.tier_store()?.list(folder.as_str()).await?;
+    let files = node.tier_store()?.files(folder.as_str()).await?;
     if !files.iter().any(|file| file.key == key) {
         node.tier_store()?.put(&key, seal(kept)).await?;
     }

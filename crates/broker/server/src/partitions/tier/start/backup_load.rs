@@ -31,6 +31,8 @@ use crate::partitions::tier::{Tier, TierError};
 
 /// A load downloads this many chunks at once. As many wait for the disk, and as many are being written.
 const CHUNKS_MAX: usize = 4;
+/// Each attempt waits for checkpoints, whose cost grows with the number of logs. So many attempts must share them.
+const ATTEMPTS_MAX: usize = 128;
 
 /// The load of one log. The publisher begins and cancels it.
 pub(super) struct BackupLoad {
@@ -160,7 +162,8 @@ impl BackupLoad {
 pub(super) struct BackupLoader {
     node: Arc<Node>,
     tier: Arc<Tier>,
-    /// Limits the attempts, and so their memory.
+    attempts: Semaphore,
+    /// Limits the downloads of records, and so their memory.
     turns: Semaphore,
     /// The running attempts, each with the size of its copy in bytes.
     running: Mutex<Vec<(Arc<BackupLoad>, u64)>>,
@@ -169,12 +172,13 @@ pub(super) struct BackupLoader {
 impl BackupLoader {
     pub(super) fn new(node: &Arc<Node>, tier: &Arc<Tier>) -> BackupLoader {
         let turns = Semaphore::new((node.memory.tier_bytes / (3 * CHUNKS_MAX * CHUNK_BYTES)).max(1));
-        BackupLoader { node: Arc::clone(node), tier: Arc::clone(tier), turns, running: Mutex::default() }
+        let attempts = Semaphore::new(ATTEMPTS_MAX);
+        BackupLoader { node: Arc::clone(node), tier: Arc::clone(tier), attempts, turns, running: Mutex::default() }
     }
 
     /// Tries to complete a load. `begun` names the manifest whose first records an earlier attempt has left in the log.
     pub(super) async fn attempt(&self, load: &Arc<BackupLoad>, begun: &mut Option<String>) -> Result<(), LoadError> {
-        let _turn = self.turns.acquire().await;
+        let _attempt = self.attempts.acquire().await;
         let tiered = stored_copy(&self.node, load.id).filter(|it| it.folder == load.folder && !load.has_ended());
         let tiered = tiered.ok_or_else(|| TierError::Busy("the backup has ended".into()))?;
 
@@ -264,6 +268,7 @@ impl BackupLoader {
 
     /// The downloads continue while the disk writes. No write runs when this returns.
     async fn load_objects(&self, load: &Arc<BackupLoad>, objects: &[TierObject]) -> Result<(), LoadError> {
+        let _turn = self.turns.acquire().await;
         let from = load.log.log_end_offset();
         let (sender, mut receiver) = mpsc::channel(CHUNKS_MAX);
         let download = async move {
@@ -329,6 +334,7 @@ impl BackupLoader {
             return Ok(());
         }
 
+        let _turn = self.turns.acquire().await;
         let names = tail_backup_names(node, &load.folder).await?;
         let Some(newest) = tail_backups::newest(&names) else { return Ok(()) };
         let epochs = self.tail_backup(newest.key(&load.folder)).await?.epochs;

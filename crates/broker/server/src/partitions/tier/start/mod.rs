@@ -40,22 +40,14 @@ use crate::partitions::replication::faults;
 /// The starts of a broker's replicas. Only the publisher uses them.
 pub(crate) struct Starts {
     tier: Arc<Tier>,
-    /// A replica that serves without a load, or only waits for an answer, has no entry.
-    states: BTreeMap<PartitionId, StartState>,
-    /// False if no state is a truncation. It spares each event of the publisher a visit of all complete loads.
-    may_have_truncation: bool,
+    /// A complete load stays for its leader epoch, so that an empty leader loads only once.
+    loads: BTreeMap<PartitionId, Arc<BackupLoad>>,
+    /// These logs have no role, and [start again](Starts::truncate_logs_fully) before the publisher's next event.
+    truncations: BTreeMap<PartitionId, (OpenDirectory, FullTruncation)>,
     /// The answers of the store, while the publisher checks their partitions.
     answers: Vec<Answer>,
     /// The folders in which this process has seen a committed manifest. Local retention needs this after the start.
     seen_manifests: BTreeMap<PartitionId, Folder>,
-}
-
-/// The work on a log that outlasts a check.
-enum StartState {
-    /// The log loads its copy. A complete load stays for its leader epoch, so that an empty leader loads only once.
-    Loading(Arc<BackupLoad>),
-    /// The log has no role, and [starts again](Starts::truncate_logs_fully) before the publisher's next event.
-    Truncating(OpenDirectory, FullTruncation),
 }
 
 /// The facts.
@@ -63,8 +55,8 @@ impl Starts {
     pub(crate) fn new(tier: &Arc<Tier>) -> Starts {
         Starts {
             tier: Arc::clone(tier),
-            states: BTreeMap::new(),
-            may_have_truncation: false,
+            loads: BTreeMap::new(),
+            truncations: BTreeMap::new(),
             answers: Vec::new(),
             seen_manifests: BTreeMap::new(),
         }
@@ -102,11 +94,11 @@ impl Starts {
     }
 
     pub(crate) fn will_truncate_fully(&self, id: PartitionId) -> bool {
-        matches!(self.states.get(&id), Some(StartState::Truncating(..)))
+        self.truncations.contains_key(&id)
     }
 
     fn load_state(&self, replica: &StartingReplica<'_>) -> LoadState {
-        let Some(StartState::Loading(load)) = self.states.get(&replica.id) else { return LoadState::Idle };
+        let Some(load) = self.loads.get(&replica.id) else { return LoadState::Idle };
         let has_same_folder = replica.load_source().is_some_and(|it| it.folder == load.folder);
         let has_same_log = Arc::ptr_eq(&load.log, replica.log);
 
@@ -153,16 +145,15 @@ impl Starts {
         let load = BackupLoad::new(replica, &source.folder);
         self.tier.loads.backups.put(replica.id, Arc::downgrade(&load));
 
-        let former = self.states.insert(replica.id, StartState::Loading(load));
-        debug_assert!(former.is_none_or(|it| matches!(it, StartState::Loading(load) if load.has_ended())));
+        let former = self.loads.insert(replica.id, load);
+        debug_assert!(former.is_none_or(|load| load.has_ended()) && !self.will_truncate_fully(replica.id));
     }
 
     /// Waits for a running change of the log.
     pub(crate) fn cancel_load(&mut self, id: PartitionId) {
         self.tier.loads.faults.lock().remove(&id);
-        if let Some(StartState::Loading(load)) = self.states.get(&id) {
+        if let Some(load) = self.loads.remove(&id) {
             load.cancel();
-            self.states.remove(&id);
         }
     }
 
@@ -190,8 +181,8 @@ impl Starts {
         };
 
         if let Some(truncation) = planned {
-            self.states.insert(replica.id, StartState::Truncating(replica.directory.clone(), truncation));
-            self.may_have_truncation = true;
+            self.loads.remove(&replica.id);
+            self.truncations.insert(replica.id, (replica.directory.clone(), truncation));
         }
         Ok(())
     }
@@ -242,27 +233,9 @@ impl Starts {
     /// Fully truncates the waiting logs of one log directory, if there are any. They share their flushes, and then
     /// need another check. Blocks on disk I/O.
     pub(crate) fn truncate_logs_fully(&mut self) -> Option<Vec<(PartitionId, Result<(), AppendError>)>> {
-        if !self.may_have_truncation {
-            return None;
-        }
-        let directory = self.states.values().find_map(|state| match state {
-            StartState::Truncating(directory, _) => Some(directory.clone()),
-            StartState::Loading(_) => None,
-        });
-        self.may_have_truncation = directory.is_some();
-        let directory = directory?;
-
-        let mut ids = Vec::new();
-        let mut truncations = Vec::new();
-        for (id, state) in std::mem::take(&mut self.states) {
-            match state {
-                StartState::Truncating(inside, truncation) if inside.id == directory.id => {
-                    ids.push(id);
-                    truncations.push(truncation);
-                }
-                other => drop(self.states.insert(id, other)),
-            }
-        }
+        let directory = self.truncations.values().next()?.0.clone();
+        let of_directory = self.truncations.extract_if(.., |_, (inside, _)| inside.id == directory.id);
+        let (ids, truncations): (Vec<_>, Vec<_>) = of_directory.map(|(id, (_, truncation))| (id, truncation)).unzip();
 
         let _truncating = directory.truncating.lock();
         let results = directory.dir.truncate_logs_fully(&truncations);
