@@ -169,7 +169,7 @@ def test_beyond_8_mib_the_route_names_the_command_and_the_command_lists_all_valu
     assert len(json.loads(cluster.yeoul("get", "large", "--output", "json").stdout)) == 20
 
 
-def test_values_beyond_the_memory_fail_with_the_way_on(cluster):
+def test_values_beyond_the_memory_need_a_temporary_file(cluster):
     cluster.create_topic("beyond", [[1]], COMPACT)
     producer = cluster.producer(**{"compression.type": "lz4"})
     produce(cluster, "beyond", [(str(number), "x" * 500_000) for number in range(140)], producer)
@@ -178,10 +178,19 @@ def test_values_beyond_the_memory_fail_with_the_way_on(cluster):
         resource.setrlimit(resource.RLIMIT_DATA, (256 << 20, 256 << 20))
 
     shell = Shell(cluster[1])
-    command = shell.command("sql", "from beyond")
-    done = subprocess.run(command, capture_output=True, text=True, env=shell.environment, preexec_fn=limit_memory)
-    assert (done.returncode, done.stdout) == (1, "")
-    assert "of memory. Query history.TOPIC" in done.stderr
+
+    def list_values(temporary):
+        command, environment = shell.command("get", "beyond"), shell.environment | {"TMPDIR": str(temporary)}
+        return subprocess.run(command, capture_output=True, text=True, env=environment, preexec_fn=limit_memory)
+
+    expected = [[key, "x" * 500_000] for key in sorted(map(str, range(140)))]
+    assert rows_of(list_values(shell.temporary)) == expected
+    assert not list(shell.temporary.iterdir())
+
+    refused = list_values(shell.temporary / "missing")
+    assert (refused.returncode, refused.stdout) == (1, "")
+    assert "of memory. Select fewer with --prefix" in refused.stderr
+    assert "Set TMPDIR" in refused.stderr
 
 
 @pytest.mark.nightly

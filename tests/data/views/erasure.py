@@ -92,6 +92,10 @@ def test_totals_of_expired_records_are_not_covered_but_lose_the_row_of_the_key(c
         produce(cluster, "visits", {"pages": 1}, key="ann")
         cluster.until(has_counted_one_page, "the erased total starts again")
 
+        views.stop()
+        views.start().wait_until_current()
+        assert has_counted_one_page()
+
 
 def test_a_total_that_is_written_after_the_search_of_an_erasure_keeps_nothing_of_it(own_cluster):
     cluster = own_cluster

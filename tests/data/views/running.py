@@ -8,6 +8,7 @@ import pytest
 from tests.harness.clusters import COMBINED, SECONDS_MAX
 from tests.harness.erasures import copies
 from tests.harness.ports import reserve_port
+from tests.harness.puts import Stock, delivery
 from tests.harness.tier.clusters import Directory, TieredCluster
 from tests.harness.tier.restores import PROPERTIES, restore_with_config
 from tests.harness.views import Views, produce
@@ -78,6 +79,27 @@ def test_totals_a_ranking_and_a_join_follow_a_topic_with_puts(cluster):
         views.stop()
     finally:
         views.kill()
+
+
+def test_a_view_on_current_values_starts_without_the_history_of_its_puts(cluster):
+    stock = Stock(cluster, "run_long")
+    history_bytes = 100 * 50_000
+    for number in range(100):
+        stock.put([{"key": "note", "value": f"{number:50000}"}, *delivery(pen=1)])
+    stock.put([{"key": "note", "value": "7"}, *delivery(ink=3)])
+    select = "select _key as item, _value::bigint as units from run_long"
+
+    with Views(cluster, "long", {"run_long_units": select}) as views:
+        read_bytes = sum(cluster.metrics('kafka_server_brokertopicmetrics_bytesout_total{topic="run_long"'))
+        assert 0 < read_bytes < history_bytes / 2
+
+        stock.put(delivery(pen=-10))
+        views.check()
+        assert {row["item"]: row["units"] for row in views.rows("run_long_units")} == {
+            "ink": "3",
+            "note": "7",
+            "pen": "90",
+        }
 
 
 def test_totals_survive_a_kill_new_fields_types_and_partitions_and_a_new_query(cluster):

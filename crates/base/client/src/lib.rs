@@ -53,5 +53,5 @@ pub use security::{LoginKeys, Lookup, Security, SecurityError, jaas_file};
 
 /// Returns the current time in milliseconds since 1970.
 pub fn now_ms() -> i64 {
-    chrono::Utc::now().timestamp_millis()
+    std::time::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as i64)
 }

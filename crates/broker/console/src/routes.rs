@@ -57,6 +57,9 @@ pub(crate) struct Route {
     pub(crate) method: Method,
     /// A segment in braces matches each name.
     pub(crate) path: String,
+    /// The number of slashes in the path, and its part after the last parameter. They rule out most routes quickly.
+    depth: usize,
+    fixed_end: String,
     pub(crate) access: Access,
     /// The limit for the body, unless the route is public.
     pub(crate) body_bytes_max: usize,
@@ -67,13 +70,6 @@ pub(crate) struct Route {
 impl Route {
     /// Returns the keys and the encoded values of the parameters, if the path matches.
     pub(crate) fn parameters<'a>(&'a self, path: &'a str) -> Option<Vec<(&'a str, &'a str)>> {
-        // Each request tries all routes. Most of them differ at one of the ends, outside of a parameter.
-        let from_end = self.path.bytes().rev().zip(path.bytes().rev()).take_while(|(expected, _)| *expected != b'}');
-        let from_start = self.path.bytes().zip(path.bytes()).take_while(|(expected, _)| *expected != b'{');
-        if from_end.chain(from_start).any(|(expected, found)| expected != found) {
-            return None;
-        }
-
         let mut segments = path.split('/');
         let mut parameters = Vec::new();
         for expected in self.path.split('/') {
@@ -85,6 +81,10 @@ impl Route {
         }
         segments.next().is_none().then_some(parameters)
     }
+}
+
+fn depth_of(path: &str) -> usize {
+    path.bytes().filter(|byte| *byte == b'/').count()
 }
 
 /// Returns `name` for the segment `{name}`.
@@ -99,7 +99,9 @@ pub(crate) struct Routes(pub(crate) Vec<Route>);
 impl Routes {
     /// Returns the routes for a path, with any method. A fixed segment takes precedence over a parameter.
     pub(crate) fn matching(&self, path: &str) -> Vec<&Route> {
-        let found: Vec<_> = self.0.iter().filter_map(|route| Some((route.parameters(path)?.len(), route))).collect();
+        let depth = depth_of(path);
+        let candidates = self.0.iter().filter(|route| route.depth == depth && path.ends_with(&route.fixed_end));
+        let found: Vec<_> = candidates.filter_map(|route| Some((route.parameters(path)?.len(), route))).collect();
         let fewest = found.iter().map(|(count, _)| *count).min();
         found.into_iter().filter(|(count, _)| Some(*count) == fewest).map(|(_, route)| route).collect()
     }
@@ -214,6 +216,8 @@ impl Routes {
         self.0.push_mut(Route {
             method,
             path: path.to_owned(),
+            depth: depth_of(path),
+            fixed_end: path.rsplit('}').next().unwrap_or(path).to_owned(),
             access,
             body_bytes_max: BODY_BYTES_MAX,
             description: None,

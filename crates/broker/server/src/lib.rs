@@ -46,12 +46,14 @@ use broker::Broker;
 pub use controller::is_sasl_setting;
 pub use lifecycle::replacement::{Replacement, check_empty_node};
 pub use lifecycle::{Server, ServerOptions};
+pub use lookup::has_puts;
 pub use lookup::put::{InvalidField, NEVER, PUT_BYTES_MAX};
 pub use lookups::puts::json::{Put, RefusedPut, WrittenPut, add_idempotency_key, parse_put};
 pub use lookups::puts::validate_put;
 pub use lookups::{
-    AwaitedSchema, Change, Doubt, EncodedKey, Gap, History, KeyDecoder, KeyText, LOOKUP_KEYS_MAX, ListedTopic, Listing,
-    OwnRegistry, Selection, ValueList, Watch, WatchEvent, Watcher, expiry_settings, has_puts, is_large_record,
+    AwaitedSchema, Change, Doubt, EncodedKey, Gap, History, KeyDecoder, KeyText, LOOKUP_KEYS_MAX, LazyRows,
+    ListedTopic, Listing, OwnRegistry, Selection, ValueList, Watch, WatchEvent, Watcher, expiry_settings,
+    is_large_record,
 };
 pub use node::listeners::BindError;
 pub use node::loggers::Loggers;

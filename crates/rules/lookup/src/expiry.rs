@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use config::keys::ValueType;
-use config::keys::topic::{RETENTION_MS, YEOUL_GET_ENABLE, YEOUL_GROWTH_COMPACTED_MS};
+use config::keys::topic::{RETENTION_MS, YEOUL_GET_ENABLE, YEOUL_GROWTH_COMPACTED_MS, YEOUL_PUT_ENABLE};
 use config::{Overrides, own_retention_ms};
 use metadata::growth::DELAY_DEFAULT_MS;
 
@@ -25,6 +25,11 @@ pub fn expired_times(settings: &Overrides, lacks_old_records: bool, now_ms: i64)
 /// Whether a topic with these settings has `yeoul.get.enable`.
 pub fn has_lookups(settings: &Overrides) -> bool {
     settings.get(YEOUL_GET_ENABLE.name).and_then(|text| bool::from_text(text)) == Some(true)
+}
+
+/// Whether a topic with these settings has `yeoul.put.enable`.
+pub fn has_puts(settings: &Overrides) -> bool {
+    settings.get(YEOUL_PUT_ENABLE.name).and_then(|text| bool::from_text(text)) == Some(true)
 }
 
 /// Returns the time before which a value of a topic that has grown is outdated, if retention has deleted records. Each

@@ -17,7 +17,7 @@ mod snapshot;
 mod table;
 
 pub use budget::{Budget, start_awaits_loads};
-pub use expiry::{expired_times, has_lookups};
+pub use expiry::{expired_times, has_lookups, has_puts};
 pub use index::{Ends, Index, Scanned, Span, Write};
 pub use ledger::Ledger;
 pub use round::{Obstacle, Version, View, add_record, check_former_retention, drop_expired, is_pending, response};

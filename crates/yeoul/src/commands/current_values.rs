@@ -1,5 +1,8 @@
 //! Executes a [`Listing`] for `yeoul get` and `yeoul sql`.
 
+use std::fs::File;
+use std::io;
+
 use client::reading::{Lack, Remote, Snapshot};
 use client::{ClientError, Cluster, ConfigResource, ConfigResourceType};
 use columns::Reader;
@@ -11,16 +14,28 @@ use host::Host;
 use protocol::ErrorCode;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::{GetValueRequest, ValueRecord};
-use server::{ListedTopic, Listing, Selection, ValueList};
+use server::{LazyRows, ListedTopic, Listing, Selection, ValueList};
+use sql::scratch::Scratch;
 use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::units::size;
 
 /// The kept records get a part of the memory, because joining their keys needs as much again.
 const MEMORY_PARTS: u64 = 4;
+/// The memory of the records that a list sorts at once.
+const RUN_BYTES: u64 = 16 << 20;
 const UNKNOWN_EXPIRY: &str = "the broker is too old to tell this user which values have expired. Upgrade the broker, \
                               or ask an administrator for DescribeConfigs on the topic";
 const NEEDS_PUTS: &str = "--at needs a topic with puts, because only their timestamps never decrease. \
                           `yeoul get --history` shows the records of a key";
+
+/// Where a list keeps its values.
+#[derive(Clone, Copy)]
+pub enum Room {
+    /// The caller needs all rows at once.
+    Memory,
+    /// A large list uses a temporary file, if the command can create one.
+    Disk,
+}
 
 /// The lacks that the user has asked to accept.
 #[derive(Clone, Copy, Default)]
@@ -64,6 +79,11 @@ pub fn notice(lack: &Lack) -> String {
     }
 }
 
+/// Returns a private file without a name.
+pub fn temporary_file() -> io::Result<File> {
+    Ok(Scratch::create("yeoul-list-")?.file()?.file)
+}
+
 /// Reads the committed records, and returns the selected values. `remedy` is for values that exceed the memory.
 pub async fn read(
     source: &mut Remote,
@@ -71,8 +91,9 @@ pub async fn read(
     snapshot: &Snapshot,
     mut selection: Selection,
     tolerance: Tolerance,
+    room: Room,
     remedy: &str,
-) -> Result<(ValueList, Vec<Lack>), Failure> {
+) -> Result<(ValueList<LazyRows>, Vec<Lack>), Failure> {
     let clock = Host::real().clock;
     let name = &snapshot.topic;
     let topic = describe(&mut source.cluster, name).await?;
@@ -82,15 +103,32 @@ pub async fn read(
     selection.accepts_stale |= tolerance.stale;
     let bytes_max = sql::confinement::memory_bytes() / MEMORY_PARTS;
     let mut listing = Listing::new(topic, snapshot, selection, bytes_max as usize, clock.now_ms());
+    let mut too_large = format!("its current values need more than {} of memory. {remedy}", size(bytes_max));
+    if matches!(room, Room::Disk)
+        && let Err(error) = listing.allow_spills(temporary_file, RUN_BYTES.min(bytes_max / 2) as usize)
+    {
+        too_large += &format!(". A temporary file would avoid that, but the command {error}");
+    }
 
+    let mut keys = Decoder::new(registry.clone(), name, Part::Key);
     let mut reading = listing.begin(source, snapshot).await;
     while let Some(batches) = reading.next(source).await.map_err(Failure::failed)? {
-        let added = batches.iter().try_for_each(|batch| listing.add(batch));
-        if listing.is_too_large() {
-            let size = size(bytes_max);
-            return Err(Failure::Failed(format!("its current values need more than {size} of memory. {remedy}")));
+        for batch in &batches {
+            let added = listing.add(batch);
+            if listing.is_too_large() {
+                return Err(Failure::Failed(too_large));
+            }
+            added.map_err(Failure::Failed)?;
+            if listing.needs_spill() {
+                spill(&mut listing, &mut keys).await?;
+            }
         }
-        added.and_then(|()| listing.steer(&mut reading, clock.now_ms())).map_err(Failure::Failed)?;
+
+        listing.steer(&mut reading, clock.now_ms()).map_err(Failure::Failed)?;
+        if listing.needs_spill() {
+            spill(&mut listing, &mut keys).await?;
+            listing.steer(&mut reading, clock.now_ms()).map_err(Failure::Failed)?;
+        }
     }
     let answer = reading.finish(source, listing).await.map_err(Failure::failed)?;
     let (listing, lacks) = answer.accept(|lack| tolerance.accepts(lack)).map_err(explain)?;
@@ -99,18 +137,23 @@ pub async fn read(
         return Err(Failure::Failed(format!("{doubt}. `yeoul get --history` shows the remaining records of a key")));
     }
 
-    let texts = key_texts(listing.encoded_records(), &mut Decoder::new(registry.clone(), name, Part::Key)).await?;
+    let texts = key_texts(listing.encoded_records(), &mut keys).await?;
     // A partition that the snapshot lacks can have the newer value of a key.
     let partition_count = snapshot.extents.len();
     let topic = describe(&mut source.cluster, name).await?;
     if topic.partition_count != partition_count {
         return Err(Failure::failed("the topic has grown during the read. Try again"));
     }
-    let list = listing.finish(texts, &topic, clock.now_ms()).map_err(Failure::Failed)?;
+    let list = listing.finish_lazily(texts, &topic, clock.now_ms()).map_err(Failure::Failed)?;
     if let Some(staleness) = &list.staleness {
         say_staleness(name, staleness);
     }
     Ok((list, lacks))
+}
+
+async fn spill(listing: &mut Listing, keys: &mut Decoder) -> Result<(), Failure> {
+    let texts = key_texts(listing.encoded_records(), keys).await?;
+    listing.spill(texts).map_err(Failure::Failed)
 }
 
 /// Warns that `--stale` has accepted old rows.

@@ -8,10 +8,11 @@
 //! An answer without a lack has each committed record of the snapshot. What retention or compaction had removed before
 //! is no lack. The requests go through a [`Source`]: over TCP, or inside a broker.
 //!
-//! A [`Following`] continues at the end, with each committed change.
+//! A [`Following`] continues at the end, with each committed change. [`LiveOffsets`] skip the replaced records.
 
 mod cursor;
 mod following;
+mod live;
 mod snapshot;
 mod source;
 #[cfg(test)]
@@ -32,6 +33,7 @@ use tokio::time::{Instant, sleep};
 pub use cursor::Batch;
 use cursor::{Cursor, Phase};
 pub use following::{Following, Interruption};
+pub use live::LiveOffsets;
 pub use snapshot::{Extent, Snapshot};
 pub use source::{Leaders, Remote, Source};
 

@@ -55,7 +55,7 @@ pub trait KeyDecoder: Debug + Send + Sync {
 }
 
 /// A key that seems to name a schema.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EncodedKey {
     /// The whole key.
     pub bytes: Vec<u8>,

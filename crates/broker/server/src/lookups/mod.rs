@@ -25,12 +25,13 @@ mod rounds;
 mod snapshots;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use config::keys::broker::YEOUL_GET_BYTES_MAX;
 use config::keys::topic::{YEOUL_GET_ENABLE, YEOUL_VIEW_FILE};
+use config::{BrokerConfig, TopicConfig};
 use diagnostics::{Fault, OldView, ReplicaFault};
 use host::threads::Mutex;
 use lookup::Budget;
@@ -44,8 +45,8 @@ use tokio::sync::{Notify, Semaphore, mpsc};
 pub use awaited::AwaitedSchema;
 pub use keys::{EncodedKey, KeyDecoder, KeyText, OwnRegistry};
 pub use list::{
-    Change, Doubt, Gap, History, ListedTopic, Listing, Selection, ValueList, Watch, WatchEvent, Watcher,
-    expiry_settings, has_puts,
+    Change, Doubt, Gap, History, LazyRows, ListedTopic, Listing, Selection, ValueList, Watch, WatchEvent, Watcher,
+    expiry_settings,
 };
 pub use request::{KEYS_MAX as LOOKUP_KEYS_MAX, is_large_record};
 pub(crate) use request::{get, refusal};
@@ -107,6 +108,30 @@ struct IndexedTopic {
     stuck_expiry: Mutex<Option<i64>>,
     /// What the index knew at the job's last pass. It counts only for a view.
     view_progress: Mutex<Option<Progress>>,
+    settings: Mutex<Option<ResolvedSettings>>,
+}
+
+/// The effective settings of a topic, and their sources.
+struct ResolvedSettings {
+    metadata: Weak<CommittedImage>,
+    broker: Weak<BrokerConfig>,
+    topic: Arc<TopicConfig>,
+}
+
+impl IndexedTopic {
+    /// Returns the settings in the newest metadata. Resolving them would take a fifth of the time of a lookup.
+    fn settings(&self, node: &Node) -> Arc<TopicConfig> {
+        let (newest, config) = (newest_metadata(node), node.config());
+        let mut resolved = self.settings.lock();
+        resolved
+            .take_if(|it| it.metadata.as_ptr() != Arc::as_ptr(&newest) || it.broker.as_ptr() != Arc::as_ptr(&config));
+        let current = resolved.get_or_insert_with(|| ResolvedSettings {
+            metadata: Arc::downgrade(&newest),
+            broker: Arc::downgrade(&config),
+            topic: Arc::new(topic_settings(&newest, &config, &self.name)),
+        });
+        Arc::clone(&current.topic)
+    }
 }
 
 impl Lookups {
@@ -285,6 +310,7 @@ fn indexed(lookups: &Arc<Lookups>, known: &Topic) -> Arc<IndexedTopic> {
         index_advanced: Notify::new(),
         stuck_expiry: Mutex::default(),
         view_progress: Mutex::default(),
+        settings: Mutex::default(),
     });
 
     note_progress(lookups);

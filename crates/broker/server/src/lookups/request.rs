@@ -107,7 +107,7 @@ impl Lookup<'_> {
         }
 
         let node = &self.lookups.node;
-        let settings = topic_settings(&newest_metadata(node), &node.config(), &topic.name);
+        let settings = indexed(self.lookups, &topic).settings(node);
         let staleness = if settings.is_view { self.staleness(&findings[0], settings.view_age_max_ms)? } else { None };
         let mut answers = Vec::new();
         for (awaited, mut finding) in zip(&awaited, findings) {

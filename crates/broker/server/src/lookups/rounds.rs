@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::reading::LiveOffsets;
 use futures::future::join_all;
 use lookup::{Obstacle, View};
 use protocol::messages::{FindValuesRequest, FindValuesResponse, RoundFinding, RoundKey, RoundQuestion, RoundReply};
@@ -13,7 +14,6 @@ use replica::Replica;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::list::live;
 use super::pools::owner;
 use super::request::{KEYS_MAX, reserve};
 use super::{Lookups, indexed, is_enabled, newest_metadata};
@@ -172,7 +172,7 @@ pub(super) async fn live_offsets(lookups: &Arc<Lookups>, name: &str) -> Option<B
         });
         // Puts need not wait for the sort.
         drop(indexes);
-        offsets.ok()?.map(live::encode)
+        offsets.ok()?.map(LiveOffsets::encode)
     });
     encoded.await.ok()?
 }

@@ -105,7 +105,7 @@ impl<'a> Session<'a> {
     }
 
     async fn start(job: &'a Job, memory: &'a mut Memory, store: &'a mut Store, survey: Survey) -> Result<Session<'a>> {
-        let inputs = start::inputs(job, memory, &survey, &store.outputs);
+        let mut inputs = start::inputs(job, memory, &survey, &store.outputs);
         let mut views = Vec::new();
         for (view, output) in job.views.iter().zip(&mut store.outputs) {
             let live = start::view(job, view, memory, &survey, &inputs, output).await;
@@ -115,7 +115,9 @@ impl<'a> Session<'a> {
         let mut topics = Vec::new();
         for (index, (snapshot, _)) in survey.inputs.iter().enumerate() {
             let readers = views.iter().filter(|live| live.origins[0] == Origin::Input(index));
-            topics.push(start::followed(snapshot, &inputs[index], &Vec::from_iter(readers.flat_map(|it| &it.tally))));
+            let tallies = Vec::from_iter(readers.flat_map(|it| &it.tally));
+            let followed = start::followed(job, snapshot, &mut inputs[index], &tallies).await;
+            topics.push(followed.map_err(|stop| stop.about_input(&snapshot.topic))?);
         }
 
         let old_times = store.outputs.iter().filter_map(|output| Some(output.state()?.now_ms));

@@ -1,6 +1,6 @@
 //! The start of a session: where each view continues, and what the session reads for that.
 
-use client::reading::Snapshot;
+use client::reading::{Lack, LiveOffsets, Remote, Snapshot};
 use protocol::messages::ErasureEntry;
 use protocol::records::UNSEEN;
 use sql::decoding::Decoders;
@@ -209,18 +209,59 @@ async fn totals(
 }
 
 /// Returns where the session begins to read an input, and what it must reach before its first step.
-pub fn followed(snapshot: &Snapshot, input: &Input, tallies: &[&Tally]) -> Followed {
+pub async fn followed(job: &Job, snapshot: &Snapshot, input: &mut Input, tallies: &[&Tally]) -> Result<Followed> {
     let mut cursors = Vec::new();
     for (partition, extent) in snapshot.extents.values().enumerate() {
         let ends = tallies.iter().map(|tally| tally.counted.ends[partition]);
-        let start = input.current.as_ref().map(|_| Position::at(extent.start));
-        let first = ends
-            .clone()
-            .map(Position::rewound)
-            .chain(start)
-            .min_by_key(|it| it.offset)
-            .expect("a view reads the input");
-        cursors.push(Cursor::new(first, ends.map(|end| end.offset).fold(extent.stable_end, i64::max)));
+        let first_event = ends.clone().map(Position::rewound).min_by_key(|it| it.offset);
+        let goal = ends.map(|end| end.offset).fold(extent.stable_end, i64::max);
+
+        let Some(current) = &mut input.current else {
+            cursors.push(Cursor::new(first_event.expect("a view reads the input"), goal));
+            continue;
+        };
+        let earlier_of = |position: Position| first_event.filter(|it| it.offset <= position.offset).unwrap_or(position);
+
+        // A topic with puts has one partition, and a long history.
+        if lookup::has_puts(&input.settings.all) {
+            let epoch = snapshot.leaders.partitions[0].leader_epoch;
+            let first = earlier_of(Position { epoch, ..Position::at(extent.stable_end) });
+            if let Some(end) = add_live_values(job, snapshot, current, first.offset).await? {
+                cursors.push(Cursor::new(first, goal.max(end)));
+                continue;
+            }
+        }
+        cursors.push(Cursor::new(earlier_of(Position::at(extent.start)), goal));
     }
-    Followed { name: snapshot.topic.clone(), leaders: snapshot.leaders.clone(), cursors }
+    Ok(Followed { name: snapshot.topic.clone(), leaders: snapshot.leaders.clone(), cursors })
+}
+
+/// Adds the current values below an offset, if the leader names them. Returns the end up to which the later records
+/// must follow, because they replace the values that are missing.
+async fn add_live_values(job: &Job, snapshot: &Snapshot, current: &mut Current, below: i64) -> Result<Option<i64>> {
+    let source = &mut Remote::new(job.source());
+    let Some(mut live) = LiveOffsets::ask(source, snapshot).await else { return Ok(None) };
+    live.truncate(below);
+
+    let mut reading = live.reading(snapshot);
+    while let Some(batches) = reading.next(source).await? {
+        for batch in &batches {
+            if live.pass(batch) && batch.is_visible() {
+                for record in batch.records()? {
+                    let record = record?;
+                    live.skip_to(record.offset);
+                    if live.take(record.offset) {
+                        current.add(batch.partition, record, false).await?;
+                    }
+                }
+            }
+            live.skip_to(batch.offsets.end);
+        }
+        live.steer(&mut reading);
+    }
+
+    let answer = reading.finish(source, ()).await?;
+    answer.accept(|lack| *lack == Lack::FormerLeader).map_err(|lack| Stop::Temporary(lack.to_string()))?;
+    let later = Snapshot::take(source, &snapshot.topic, None).await?;
+    Ok(Some(later.extents[&0].stable_end))
 }

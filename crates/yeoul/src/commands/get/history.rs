@@ -15,7 +15,7 @@ use yeoul_tools::terminal::output::records;
 use yeoul_tools::terminal::progress::waiting;
 use yeoul_tools::terminal::table::Output;
 
-use super::{GetArgs, Printer, cell, table};
+use super::{GetArgs, Printer, Table, cell};
 use crate::commands::current_values::{self, Tolerance};
 
 const TITLES: [&str; 6] = ["TIME", "CHANGE", "VALUE", "REASON", "USER", "PUT"];
@@ -47,19 +47,24 @@ pub(super) async fn run(args: &GetArgs, cluster: &Cluster, registry: &Client, ke
     }
     let rows = Vec::from_iter(lines.into_iter().map(|line| line.cells));
 
-    let text = match args.form.output {
+    match args.form.output {
         Output::Text if rows.is_empty() => {
             let period = if args.since.is_some() { " since that time" } else { "" };
             say(format_args!("The key has no records in topic `{topic}`{period}."));
-            String::new()
         }
-        Output::Text => table(&TITLES, &rows),
+        Output::Text => {
+            let mut table = Table::new(&TITLES)?;
+            for row in &rows {
+                table.push(row)?;
+            }
+            table.print(records())?;
+        }
         Output::Json => {
             let missing = serde_json::json!(history.missing.map(|gap| gap.name()));
-            format!("{{\"changes\":[{}],\"missing\":{missing},\"pending\":{pending}}}\n", rows.concat().join(","))
+            let changes = rows.concat().join(",");
+            writeln!(records(), "{{\"changes\":[{changes}],\"missing\":{missing},\"pending\":{pending}}}")?;
         }
-    };
-    records().write_all(text.as_bytes())?;
+    }
 
     if let Some(gap) = history.missing {
         say(format_args!("Warning: rows can be missing, because {gap}."));

@@ -2,9 +2,10 @@
 //! or watches them.
 
 mod history;
+mod spool;
 mod watch;
 
-use std::io::Write;
+use std::io::{self, BufWriter, Write};
 
 use bytes::Bytes;
 use chrono::{Offset, Utc};
@@ -18,7 +19,7 @@ use protocol::ErrorCode;
 use protocol::messages::{GetValueRequest, GetValueResponse, KeyForm, ValueRecord};
 use sandbox::FieldJson;
 use serde::Serialize;
-use server::{LOOKUP_KEYS_MAX, Selection, ValueList};
+use server::{LOOKUP_KEYS_MAX, LazyRows, Selection, ValueList};
 use text::{escaped, shell_word};
 use yeoul_tools::connection::{Brokers, Settings, block_on};
 use yeoul_tools::schema_registry::RegistryFlag;
@@ -29,7 +30,8 @@ use yeoul_tools::terminal::progress::waiting;
 use yeoul_tools::terminal::table::{Form, Output};
 use yeoul_tools::{FieldType, HELP};
 
-use super::current_values::{self, Tolerance};
+use self::spool::Spool;
+use super::current_values::{self, Room, Tolerance};
 
 /// A longer cell shifts only its own row.
 const CELL_WIDTH_MAX: usize = 48;
@@ -167,13 +169,13 @@ pub fn run(args: &GetArgs) -> Result<(), Failure> {
         let rows = if args.looks_up(&keys) {
             look_up(args, &mut cluster, &keys).await?
         } else {
-            let listed = list(args, &cluster, &registry, args.selection(&keys)).await?;
+            let mut listed = list(args, &cluster, &registry, args.selection(&keys), Room::Disk).await?;
             printer.omits_erased = listed.omits_erased;
-            listed.rows
+            if keys.is_empty() {
+                return printer.print_lazily(std::iter::from_fn(|| listed.rows.next_row().transpose())).await;
+            }
+            listed.load().map_err(|reason| cannot("read", &args.topic, &reason))?.rows
         };
-        if keys.is_empty() {
-            return printer.print_rows(rows).await;
-        }
         for (key, answer) in &rows {
             let label = if keys.len() > 1 { format!("Key `{}`: ", cell(key)) } else { String::new() };
             say_doubts(args, &label, answer);
@@ -251,17 +253,18 @@ async fn list(
     cluster: &Cluster,
     registry: &Client,
     selection: Selection,
-) -> Result<ValueList, Failure> {
+    room: Room,
+) -> Result<ValueList<LazyRows>, Failure> {
     let topic = &args.topic;
     let verb = if selection.keys.is_empty() { "list" } else { "read" };
     let tolerance = Tolerance { former_leader: args.partial, ..Tolerance::default() };
     let read = async {
         let mut source = Remote::new(cluster);
         let snapshot = Snapshot::take(&mut source, topic, None).await.map_err(Failure::failed)?;
-        current_values::read(&mut source, registry, &snapshot, selection, tolerance, "Select fewer with --prefix").await
+        let remedy = "Select fewer with --prefix";
+        current_values::read(&mut source, registry, &snapshot, selection, tolerance, room, remedy).await
     };
-    let failed =
-        |failure: Failure| Failure::Failed(format!("Cannot {verb} the topic `{topic}`: {}", failure.into_reason()));
+    let failed = |failure: Failure| cannot(verb, topic, &failure.into_reason());
     let (list, lacks) = waiting(format!("reading {topic}"), read).await.map_err(failed)?;
 
     for lack in &lacks {
@@ -271,6 +274,10 @@ async fn list(
         say(format_args!("Warning: records from before that time are gone. The list omits the keys of each erasure."));
     }
     Ok(list)
+}
+
+fn cannot(verb: &str, topic: &str, reason: &str) -> Failure {
+    Failure::Failed(format!("Cannot {verb} the topic `{topic}`: {reason}"))
 }
 
 /// A lookup accepts the escapes of bytes, but not those of characters, such as `\n`.
@@ -289,21 +296,54 @@ fn cell(bytes: &[u8]) -> String {
     }
 }
 
-/// Aligns the cells. The last column has no padding, because one long value would widen all lines.
-fn table(titles: &[&str], rows: &[Vec<String>]) -> String {
-    let titles = Vec::from_iter(titles.iter().map(|title| (*title).to_owned()));
-    let lines = || std::iter::once(&titles).chain(rows);
-    let width = |column: usize| lines().map(|line| line[column].chars().count()).max().unwrap_or(0).min(CELL_WIDTH_MAX);
-    let widths = Vec::from_iter((0..titles.len() - 1).map(width));
+/// Aligns its cells. The last column has no padding, because one long value would widen all lines.
+struct Table {
+    /// A line for each cell.
+    cells: Spool,
+    /// Of each column except the last one.
+    widths: Vec<usize>,
+}
 
-    let mut table = String::new();
-    for line in lines() {
-        for (cell, width) in line.iter().zip(&widths) {
-            table.push_str(&format!("{cell:width$}  "));
-        }
-        table.push_str(&format!("{}\n", line[widths.len()]));
+impl Table {
+    fn new(titles: &[&str]) -> io::Result<Table> {
+        let mut table = Table { cells: Spool::default(), widths: vec![0; titles.len() - 1] };
+        table.push(titles)?;
+        Ok(table)
     }
-    table
+
+    fn push(&mut self, row: &[impl AsRef<str>]) -> io::Result<()> {
+        for (width, cell) in self.widths.iter_mut().zip(row) {
+            *width = cell.as_ref().chars().take(CELL_WIDTH_MAX).count().max(*width);
+        }
+        for cell in row {
+            self.cells.push(cell.as_ref())?;
+        }
+        Ok(())
+    }
+
+    fn print(self, out: impl Write) -> io::Result<()> {
+        let mut out = BufWriter::new(out);
+        let columns = (0..=self.widths.len()).cycle();
+        for (cell, column) in self.cells.into_lines()?.zip(columns) {
+            match self.widths.get(column) {
+                Some(&width) => write!(out, "{:width$}  ", cell?)?,
+                None => writeln!(out, "{}", cell?)?,
+            }
+        }
+        out.flush()
+    }
+}
+
+fn print_array(objects: Spool) -> io::Result<()> {
+    let mut out = BufWriter::new(stdout());
+    let mut separator = "";
+    write!(out, "[")?;
+    for object in objects.into_lines()? {
+        write!(out, "{separator}{}", object?)?;
+        separator = ",";
+    }
+    writeln!(out, "]")?;
+    out.flush()
 }
 
 /// Decodes answers, and prints them on standard output. After a failure, it has printed nothing.
@@ -341,24 +381,34 @@ impl<'a> Printer<'a> {
 
     /// Prints an array of all answers, or a table of the keys that have a value.
     async fn print_rows(&mut self, rows: Vec<Row>) -> Result<(), Failure> {
+        self.print_lazily(rows.into_iter().map(Ok)).await
+    }
+
+    /// Like [`Printer::print_rows`], for the rows of a list that can still fail.
+    async fn print_lazily(&mut self, rows: impl Iterator<Item = Result<Row, String>>) -> Result<(), Failure> {
+        let topic = &self.args.topic;
+        let rows = rows.map(|row| row.map_err(|reason| cannot("list", topic, &reason)));
+
         if self.args.form.output == Output::Json {
-            if rows.is_empty() && self.omits_erased {
+            let mut objects = Spool::default();
+            for row in rows {
+                let (_, answer) = row?;
+                objects.push(&self.json(answer).await?)?;
+            }
+            if objects.is_empty() && self.omits_erased {
                 return Err(Failure::failed("No remaining key has a value at that time, but erased keys are unknown."));
             }
-            let mut objects = Vec::new();
-            for (_, answer) in rows {
-                objects.push(self.json(answer).await?);
-            }
-            return Ok(writeln!(stdout(), "[{}]", objects.join(","))?);
+            return Ok(print_array(objects)?);
         }
 
-        let mut cells = Vec::new();
-        for (key, answer) in rows {
+        let mut table = Table::new(&["KEY", "VALUE"])?;
+        for row in rows {
+            let (key, answer) = row?;
             let Some(record) = found(&answer) else { continue };
             let value = self.text(record).await?;
-            cells.push(vec![key_cell(&key), cell(&value)]);
+            table.push(&[key_cell(&key), cell(&value)])?;
         }
-        Ok(records().write_all(table(&["KEY", "VALUE"], &cells).as_bytes())?)
+        Ok(table.print(records())?)
     }
 
     async fn json(&mut self, answer: GetValueResponse) -> Result<String, Failure> {
@@ -471,10 +521,17 @@ mod tests {
 
     #[test]
     fn a_table_aligns_its_values_and_a_long_key_adds_little_padding() {
-        let row = |key: &str| vec![key.to_owned(), "1".to_owned()];
-        let table = |rows: &[Vec<String>]| table(&["KEY", "VALUE"], rows);
+        let table = |keys: &[&str]| {
+            let mut table = Table::new(&["KEY", "VALUE"]).unwrap();
+            for key in keys {
+                table.push(&[*key, "1"]).unwrap();
+            }
+            let mut printed = Vec::new();
+            table.print(&mut printed).unwrap();
+            String::from_utf8(printed).unwrap()
+        };
         assert_eq!(table(&[]), "KEY  VALUE\n");
-        assert_eq!(table(&[row("a"), row("paper")]), "KEY    VALUE\na      1\npaper  1\n");
-        assert!(table(&[row(&"k".repeat(100_000)), row("a")]).len() < 100_200);
+        assert_eq!(table(&["a", "paper"]), "KEY    VALUE\na      1\npaper  1\n");
+        assert!(table(&[&"k".repeat(100_000), "a"]).len() < 100_200);
     }
 }

@@ -16,8 +16,8 @@ use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::output::{records, stdout};
 use yeoul_tools::terminal::table::Output;
 
-use super::{GetArgs, Printer, cell, key_cell, list};
-use crate::commands::current_values;
+use super::{GetArgs, Printer, cannot, cell, key_cell, list};
+use crate::commands::current_values::{self, Room};
 
 /// A larger transaction or batch leads to a new list.
 const CHANGE_BYTES_MAX: usize = 256 << 20;
@@ -83,7 +83,8 @@ impl Watcher for Terminal<'_> {
     }
 
     async fn list(&mut self, selection: Selection) -> Result<ValueList, Failure> {
-        list(self.args, &self.source.cluster, self.registry, selection).await
+        let listed = list(self.args, &self.source.cluster, self.registry, selection, Room::Memory).await?;
+        listed.load().map_err(|reason| cannot("list", &self.args.topic, &reason))
     }
 
     async fn key_texts(&mut self, records: Vec<ValueRecord>) -> Result<Vec<Option<String>>, Failure> {

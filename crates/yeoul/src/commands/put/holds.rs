@@ -15,7 +15,7 @@ use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::progress::waiting;
 
 use super::unsent;
-use crate::commands::current_values::{self, Tolerance};
+use crate::commands::current_values::{self, Room, Tolerance};
 
 const NAMED_KEYS_MAX: usize = 100;
 const ACCEPT: &str = "If you have subtracted the held items, add --accept-holds";
@@ -49,7 +49,8 @@ async fn held_items(cluster: &mut Cluster, topic: &str) -> Result<BTreeMap<Strin
     let snapshot = Snapshot::take(source, topic, None).await.map_err(Failure::failed)?;
     let registry = Client::of_cluster(cluster);
     let holds = Selection { only_expiring: true, ..Selection::default() };
-    let (list, _) = current_values::read(source, &registry, &snapshot, holds, Tolerance::default(), ACCEPT).await?;
+    let read = current_values::read(source, &registry, &snapshot, holds, Tolerance::default(), Room::Memory, ACCEPT);
+    let list = read.await?.0.load().map_err(Failure::Failed)?;
 
     let headers = list.rows.iter().flat_map(|(_, answer)| &answer.record).flat_map(|record| &record.headers);
     for header in headers.filter(|header| header.key == EXPIRES_HEADER.as_bytes()) {

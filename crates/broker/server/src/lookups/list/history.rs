@@ -10,8 +10,9 @@ use protocol::ledger::{self, CHANGE_HEADER, ID_HEADER, REASON_HEADER, USER_HEADE
 use protocol::messages::ValueRecord;
 use protocol::records::{RecordRefs, open_batch};
 
+use super::collector::RECORD_OVERHEAD_BYTES;
 use super::gaps::{Gap, compacted_until_ms, gap_of};
-use super::{RECORD_OVERHEAD_BYTES, has_puts};
+use super::has_puts;
 use crate::lookups::keys::EncodedKey;
 use crate::lookups::replica_index::{Outcome, checked_size, copy_of};
 

@@ -1,52 +1,55 @@
-//! Lists the current values of a topic from the batches of a reading (pure). A list is complete or fails.
+//! Lists the current values of a topic from the batches of a reading. A list is complete or fails.
 //!
-//! 1. Keep the last committed record of each key in each partition.
+//! 1. Keep the last committed record of each key in each partition (`collector`).
 //! 2. If a tombstone can have expired during the read, confirm that the values before it still exist.
-//! 3. Join the spellings and the partitions of each key, with the rules of lookups.
+//! 3. Join the spellings and the partitions of each key, with the rules of lookups (`rows`).
 //!
-//! In a view or a topic with puts, step 1 reads only the records that the leader names (`live`). With puts, it can also
-//! read those up to a past time (`moment`). `history` collects all records of one key instead.
+//! A command lets step 1 spill its records to a temporary file (`runs`). All other parts are pure.
+//!
+//! In a view or a topic with puts, step 1 reads only the records that the leader names. With puts, it can also read
+//! those up to a past time (`moment`). `history` collects all records of one key instead.
 //! Both can meet `gaps`. `watch` continues a list with its changes.
 
+mod collector;
 mod gaps;
 mod history;
-pub(super) mod live;
 mod moment;
+mod rows;
+mod runs;
 mod watch;
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::io;
 
 use bytes::Bytes;
-use client::reading::{Batch, Extent, Reading, Snapshot, Source};
-use columns::Reader;
+use client::reading::{Batch, LiveOffsets, Reading, Snapshot, Source};
 use config::keys::ValueType;
 use config::keys::topic::{
     CLEANUP_POLICY, RETENTION_MS, YEOUL_COMPACTION_LAG_LOWEST_MS, YEOUL_GET_ENABLE, YEOUL_GET_EXPIRED_MS,
     YEOUL_GROWTH_COMPACTED_MS, YEOUL_PUT_ENABLE, YEOUL_VIEW_AGE_MAX_MS,
 };
-use config::{Overrides, TopicConfig, own_retention_ms};
+use config::{Overrides, TopicConfig};
 use lookup::put::header_of;
-use lookup::{Obstacle, Version, expired_times, has_lookups};
+use lookup::{Version, expired_times, has_lookups, has_puts};
 use protocol::Uuid;
 use protocol::ledger::EXPIRES_HEADER;
-use protocol::messages::{GetValueRequest, GetValueResponse, RoundFinding, ValueRecord};
-use protocol::records::{RecordRef, RecordRefs, open_batch};
+use protocol::messages::{GetValueResponse, ValueRecord};
+use protocol::records::{RecordRefs, open_batch};
 use protocol::view::Progress;
 
+use self::collector::{Collector, kept_bytes};
 pub use self::gaps::Gap;
 pub use self::history::{Change, History};
-use self::live::LiveOffsets;
 pub use self::moment::Doubt;
 use self::moment::Moment;
+pub use self::rows::LazyRows;
+use self::rows::{Row, RowRules};
+use self::runs::{CreateFile, Runs, Sorted, explain};
 pub use self::watch::{Watch, WatchEvent, Watcher};
-use super::keys::EncodedKey;
-use super::replica_index::{Outcome, checked_size, copy_of};
+use super::replica_index::{Outcome, copy_of};
 
 const BATCH_BYTES_MAX: usize = 1 << 30;
-/// The memory that a record needs beside its contents.
-const RECORD_OVERHEAD_BYTES: usize = 256;
 /// A tombstone's retention begins with the cleaning that removes its value, but readers get the value until that
 /// cleaning ends.
 const CLEANING_MS_MAX: i64 = 3_600_000;
@@ -96,10 +99,10 @@ impl Selection {
 
 /// The current values of a topic.
 #[derive(Debug, Default)]
-pub struct ValueList {
+pub struct ValueList<R = Vec<Row>> {
     /// The normal form of each key that has a value, with the answer that its lookup would give. Sorted by key.
     /// With [named keys](Selection::keys), it has their answers instead.
-    pub rows: Vec<(Bytes, GetValueResponse)>,
+    pub rows: R,
     /// Whether the list omits records of an open transaction.
     pub pending: bool,
     /// The number of records without a key. A topic can have them from before it was compacted.
@@ -111,7 +114,15 @@ pub struct ValueList {
     /// Why the view is too old, if the selection has accepted that.
     pub staleness: Option<String>,
     /// With several partitions, the tombstones and the records that have lost. Each can still beat a later record.
+    /// A list with [`LazyRows`] has none before its [load](ValueList::load).
     pub hidden: Vec<(Bytes, Version)>,
+}
+
+impl<R> ValueList<R> {
+    fn of(rows: R) -> ValueList<R> {
+        let hidden = Vec::new();
+        ValueList { rows, pending: false, keyless: 0, omits_erased: false, progress: None, staleness: None, hidden }
+    }
 }
 
 /// The records that a list reads.
@@ -133,6 +144,10 @@ pub struct Listing {
     /// The partitions that have sent a batch.
     scans: BTreeMap<i32, Scan>,
     collector: Collector,
+    /// The records that have left the collector. `None` if they must stay in memory.
+    runs: Option<Runs>,
+    /// Whether the second read cannot begin before the next spill.
+    awaits_spill: bool,
     pending: bool,
     /// Whether a partition starts after offset 0.
     lacks_old_records: bool,
@@ -155,7 +170,8 @@ impl Listing {
 
         let expiry_ms = (now_ms - CLEANING_MS_MAX).saturating_add(topic.delete_retention_ms);
         let keeps_tombstones = topic.partition_count > 1 || !selection.keys.is_empty();
-        let collector = Collector { keeps_tombstones, ..Collector::new(selection, bytes_max) };
+        let mut collector = Collector::new(selection, bytes_max);
+        collector.keeps_tombstones = keeps_tombstones;
         Listing {
             topic,
             method,
@@ -163,9 +179,41 @@ impl Listing {
             expiry_ms,
             scans: BTreeMap::new(),
             collector,
+            runs: None,
+            awaits_spill: false,
             pending: false,
             lacks_old_records: start > 0,
         }
+    }
+
+    /// Lets the list [spill](Listing::spill) its records whenever they have reached `run_bytes` of memory.
+    ///
+    /// # Errors
+    /// Those of `create_file`. The list then keeps its records in memory.
+    pub fn allow_spills(&mut self, create_file: CreateFile, run_bytes: usize) -> io::Result<()> {
+        // Named keys are few, and their answers come from the collector.
+        if self.collector.selection.keys.is_empty() {
+            self.runs = Some(Runs::new(create_file, run_bytes)?);
+        }
+        Ok(())
+    }
+
+    /// Whether the caller must [spill](Listing::spill) now. Ask after each batch, and after [`Listing::steer`].
+    /// In the second case, steer again after the spill.
+    pub fn needs_spill(&self) -> bool {
+        self.awaits_spill || self.runs.as_ref().is_some_and(|runs| self.collector.bytes >= runs.run_bytes)
+    }
+
+    /// Moves the kept records to the temporary file. `texts` are as for [`Listing::finish`].
+    ///
+    /// # Errors
+    /// The file has failed.
+    pub fn spill(&mut self, texts: Vec<Option<String>>) -> Result<(), String> {
+        let Some(runs) = &mut self.runs else { return Ok(()) };
+        self.awaits_spill = false;
+        // A later tombstone must hide a value in the file.
+        self.collector.keeps_tombstones = true;
+        runs.add(self.collector.take_sorted(texts)).map_err(explain)
     }
 
     /// Returns the reading. In a view or a topic with puts, it first asks the leader for the current values' offsets.
@@ -177,18 +225,9 @@ impl Listing {
         if !has_puts(&self.topic.settings) && view_age_max_ms(&self.topic.settings).is_none() {
             return whole;
         }
-        let Some(led) = snapshot.leaders.partitions.first() else { return whole };
+        let Some(live) = LiveOffsets::ask(source, snapshot).await else { return whole };
 
-        // A leader without a current index names none.
-        let request = GetValueRequest { topic: snapshot.topic.clone(), lists_offsets: true, ..Default::default() };
-        let response = source.send(led.leader, &request).await.unwrap_or_default();
-        let Some(offsets) = response.live_offsets.and_then(live::decode) else { return whole };
-
-        let end = offsets.back().map_or(0, |last| last + 1);
-        let extents = BTreeMap::from([(0, Extent { start: 0, stable_end: end, end })]);
-        let mut reading = Reading::new(&Snapshot { extents, ..snapshot.clone() });
-        let live = LiveOffsets::new(offsets);
-        live.steer(&mut reading);
+        let reading = live.reading(snapshot);
         self.method = Method::Live(live, whole);
         reading
     }
@@ -238,9 +277,10 @@ impl Listing {
                 std::mem::swap(reading, whole);
                 self.method = Method::All;
                 self.scans.clear();
-                self.collector.records.clear();
-                self.collector.bytes = 0;
-                self.collector.progress = Progress::default();
+                self.collector.clear();
+                if let Some(runs) = &mut self.runs {
+                    runs.clear();
+                }
             }
             Method::Live(live, _) => live.steer(reading),
             Method::Past(moment) => {
@@ -254,23 +294,38 @@ impl Listing {
     }
 
     fn confirm(&mut self, reading: &mut Reading, now_ms: i64) -> Result<(), String> {
+        // Compaction and erasures remove the older records of a key first. So a value that a second read finds has lost
+        // no later record.
+        let is_safe = now_ms < self.expiry_ms && matches!(self.method, Method::All);
+        let spilled = self.runs.as_ref().filter(|runs| !runs.is_empty());
+        let mut postponed_ends = BTreeMap::new();
         for (&partition, scan) in &mut self.scans {
             scan.response_start = scan.position;
             if scan.unconfirmed.is_none() && !reading.is_reading(partition) {
-                // Compaction and erasures remove the older records of a key first. So a value that a second read finds
-                // has lost no later record.
-                let is_safe = now_ms < self.expiry_ms && matches!(self.method, Method::All);
                 let doubtful_end = if is_safe { 0 } else { scan.doubtful_end };
-                scan.unconfirmed = Some(self.collector.values_below(partition, doubtful_end));
-                scan.position = 0;
+                if doubtful_end > 0 && spilled.is_some() {
+                    postponed_ends.insert(partition, doubtful_end);
+                } else {
+                    scan.begin_second_read(self.collector.values_below(partition, doubtful_end));
+                }
             }
+            scan.seek_unconfirmed(partition, reading)?;
+        }
 
-            let Some(unconfirmed) = &scan.unconfirmed else { continue };
-            let next = unconfirmed.first().copied().unwrap_or(i64::MAX);
-            if next < scan.position {
-                return Err(OVERTAKEN.to_owned());
-            }
-            reading.seek(partition, next);
+        // Only a merge of all records tells which spilled values are current. One merge serves all partitions.
+        let Some(runs) = spilled else { return Ok(()) };
+        if postponed_ends.is_empty() || reading.next_fetch().is_some() {
+            return Ok(());
+        }
+        if self.collector.bytes > 0 {
+            self.awaits_spill = true;
+            return Ok(());
+        }
+
+        let mut doubtful = spilled_values_below(runs, &postponed_ends).map_err(explain)?;
+        for (&partition, scan) in self.scans.iter_mut().filter(|(it, _)| postponed_ends.contains_key(it)) {
+            scan.begin_second_read(doubtful.remove(&partition).into_iter().flatten().collect());
+            scan.seek_unconfirmed(partition, reading)?;
         }
         Ok(())
     }
@@ -288,8 +343,7 @@ impl Listing {
 
     /// Returns the kept records whose keys seem to name a schema.
     pub fn encoded_records(&self) -> Vec<&ValueRecord> {
-        let encoded = self.collector.records.iter().filter(|((_, key), _)| matches!(key, StoredKey::Encoded(_)));
-        encoded.map(|(_, (record, _))| record).collect()
+        self.collector.encoded_records()
     }
 
     /// Ends the list after its last fetch. `texts` has the decoded key of each [encoded
@@ -299,17 +353,37 @@ impl Listing {
     /// If the topic has changed, after a [doubt](Listing::doubt), for an old view, or if the retention would fail the
     /// lookup of a key.
     pub fn finish(self, texts: Vec<Option<String>>, topic: &ListedTopic, now_ms: i64) -> Result<ValueList, String> {
+        self.finish_lazily(texts, topic, now_ms)?.load()
+    }
+
+    /// Like [`Listing::finish`], for a caller that takes one row after the other.
+    ///
+    /// # Errors
+    /// Those of [`Listing::finish`]. The rows report those of single keys.
+    ///
+    /// # Panics
+    /// If the caller has ignored [`Listing::needs_spill`], so that values are unconfirmed.
+    pub fn finish_lazily(
+        mut self,
+        texts: Vec<Option<String>>,
+        topic: &ListedTopic,
+        now_ms: i64,
+    ) -> Result<ValueList<LazyRows>, String> {
+        assert!(!self.awaits_spill, "a list ends before its second read");
         if *topic != self.topic {
             return Err("the topic was deleted or changed during the read. Try again".to_owned());
         }
         if let Some(doubt) = self.doubt() {
             return Err(doubt.to_string());
         }
+
+        let expired = expired_times(&topic.settings, self.lacks_old_records, now_ms);
         if !self.collector.selection.keys.is_empty() {
             let answer =
                 |key: &Bytes| GetValueResponse { record: self.collector.get(key).cloned(), ..Default::default() };
-            let rows = self.collector.selection.keys.iter().map(|key| (key.clone(), answer(key))).collect();
-            return Ok(ValueList { rows, ..ValueList::default() });
+            let named = self.collector.selection.keys.iter().map(|key| (key.clone(), answer(key))).collect();
+            let rows = LazyRows::new(named, Sorted::of(Vec::new()), RowRules::new(topic, expired, false, -1, now_ms))?;
+            return Ok(ValueList::of(rows));
         }
 
         let mut progress = None;
@@ -320,36 +394,29 @@ impl Listing {
         }
         let view_as_of_ms = progress.as_ref().and_then(|it| it.as_of_ms).unwrap_or(-1);
 
+        let mut records = self.collector.take_sorted(texts);
+        if let Some(runs) = self.runs.as_mut().filter(|runs| !runs.is_empty()) {
+            records = runs.add(records).and_then(|()| runs.merge()).map_err(explain)?;
+        }
+
         let omits_erased = matches!(&self.method, Method::Past(moment) if moment.possible_erasure.is_some());
         let pending = self.pending;
         let keyless = self.collector.keyless;
-        let expired = expired_times(&topic.settings, self.lacks_old_records, now_ms);
-        let mut rows = Vec::new();
-        let mut hidden = Vec::new();
-        for (key, mut records) in self.collector.into_keys(texts) {
-            // In a partition, the higher offset wins.
-            records.sort_unstable_by_key(|record| (record.partition, Reverse(record.offset)));
-            records.dedup_by_key(|record| record.partition);
-            let mut finding = RoundFinding { view_as_of_ms, ..RoundFinding::default() };
-            for record in records {
-                lookup::add_record(&mut finding, record);
-            }
-
-            if has_lookups(&topic.settings) {
-                apply_retention(&mut finding, topic, now_ms).map_err(|obstacle| obstacle.reason)?;
-            }
-            let key = Bytes::from(key);
-            let is_row =
-                finding.records.first().is_some_and(|it| it.value.is_some() && !expired.contains(&it.timestamp));
-            if topic.partition_count > 1 {
-                hidden.extend(finding.records.iter().skip(is_row.into()).map(|it| (key.clone(), Version::of(it))));
-            }
-            if is_row {
-                rows.push((key, lookup::response(finding, pending)));
-            }
-        }
-        Ok(ValueList { rows, pending, keyless, omits_erased, progress, staleness, hidden })
+        let rows = LazyRows::new(Vec::new(), records, RowRules::new(topic, expired, pending, view_as_of_ms, now_ms))?;
+        Ok(ValueList { pending, keyless, omits_erased, progress, staleness, ..ValueList::of(rows) })
     }
+}
+
+/// Returns the offsets of the spilled values below the end of their partition. It omits partitions without an end.
+fn spilled_values_below(runs: &Runs, ends: &BTreeMap<i32, i64>) -> io::Result<BTreeMap<i32, Vec<i64>>> {
+    let mut offsets = BTreeMap::<i32, Vec<i64>>::new();
+    let mut records = runs.merge()?;
+    while let Some((_, record)) = records.next()? {
+        if record.value.is_some() && ends.get(&record.partition).is_some_and(|end| record.offset < *end) {
+            offsets.entry(record.partition).or_default().push(record.offset);
+        }
+    }
+    Ok(offsets)
 }
 
 /// Turns the staleness of a view into an error, unless the reader accepts it.
@@ -394,23 +461,9 @@ fn number(settings: &Overrides, name: &str) -> Option<i64> {
     i64::from_text(settings.get(name)?)
 }
 
-/// Whether these [`expiry_settings`] are those of a topic with puts.
-pub fn has_puts(settings: &Overrides) -> bool {
-    settings.get(YEOUL_PUT_ENABLE.name).and_then(|text| bool::from_text(text)) == Some(true)
-}
-
 /// Returns `yeoul.view.age.max.ms` if these [`expiry_settings`] are those of a view.
 fn view_age_max_ms(settings: &Overrides) -> Option<i64> {
     number(settings, YEOUL_VIEW_AGE_MAX_MS.name)
-}
-
-/// Applies the expiry of lookups.
-fn apply_retention(finding: &mut RoundFinding, topic: &ListedTopic, now_ms: i64) -> Result<(), Obstacle> {
-    let settings = &topic.settings;
-    if let Some(retention_ms) = own_retention_ms(settings) {
-        lookup::drop_expired(finding, now_ms.saturating_sub(retention_ms), topic.partition_count)?;
-    }
-    lookup::check_former_retention(finding, number(settings, YEOUL_GET_EXPIRED_MS.name).unwrap_or(0))
 }
 
 /// The read of one partition.
@@ -428,6 +481,22 @@ struct Scan {
 }
 
 impl Scan {
+    fn begin_second_read(&mut self, doubtful: BTreeSet<i64>) {
+        self.unconfirmed = Some(doubtful);
+        self.position = 0;
+    }
+
+    /// In the second read, continues at the next doubtful value. Fails if the read has passed one.
+    fn seek_unconfirmed(&self, partition: i32, reading: &mut Reading) -> Result<(), String> {
+        let Some(unconfirmed) = &self.unconfirmed else { return Ok(()) };
+        let next = unconfirmed.first().copied().unwrap_or(i64::MAX);
+        if next < self.position {
+            return Err(OVERTAKEN.to_owned());
+        }
+        reading.seek(partition, next);
+        Ok(())
+    }
+
     fn read(&mut self, batch: &Batch, method: &mut Method, collector: &mut Collector) -> Outcome<()> {
         let (header, payload) = open_batch(&batch.header, &batch.bytes, collector.bytes_max.min(BATCH_BYTES_MAX))?;
         for record in RecordRefs::new(header.records_count, &payload) {
@@ -446,111 +515,6 @@ impl Scan {
             }
         }
         Ok(())
-    }
-}
-
-/// Returns the memory of a record with the normal form of its key.
-fn kept_bytes(record: &RecordRef<'_>, offset: i64) -> Outcome<usize> {
-    Ok(RECORD_OVERHEAD_BYTES + 2 * record.key.map_or(0, <[u8]>::len) + checked_size(record, offset)?)
-}
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum StoredKey {
-    /// The normal form.
-    Plain(Vec<u8>),
-    /// It is decoded after the read, so a key with many records needs the decoder only once.
-    Encoded(EncodedKey),
-}
-
-impl StoredKey {
-    /// An encoded key takes the next one of the decoded `texts`.
-    fn into_normal(self, reader: &mut Reader, texts: &mut impl Iterator<Item = Option<String>>) -> Vec<u8> {
-        match self {
-            StoredKey::Plain(key) => key,
-            StoredKey::Encoded(key) => {
-                let text = texts.next().flatten().map_or(key.bytes, String::into_bytes);
-                reader.normal_key(&text).into_owned()
-            }
-        }
-    }
-}
-
-/// Keeps the last record of each key in each partition.
-#[derive(Default)]
-struct Collector {
-    selection: Selection,
-    reader: Reader,
-    /// By partition and key, each with its memory in bytes.
-    records: BTreeMap<(i32, StoredKey), (ValueRecord, usize)>,
-    /// Whether a tombstone can hide the value of another partition or of an encoded key, or is an answer.
-    keeps_tombstones: bool,
-    keyless: usize,
-    progress: Progress,
-    bytes: usize,
-    bytes_max: usize,
-}
-
-impl Collector {
-    fn new(mut selection: Selection, bytes_max: usize) -> Collector {
-        let mut reader = Reader::default();
-        for key in &mut selection.keys {
-            *key = reader.normal_key(key).into_owned().into();
-        }
-        Collector { selection, reader, bytes_max, ..Collector::default() }
-    }
-
-    /// Returns the key of a record, if the selection can have it. Counts the records without a key, and notes the
-    /// progress of a view.
-    fn select(&mut self, record: &RecordRef<'_>) -> Option<StoredKey> {
-        self.keyless += usize::from(record.key.is_none());
-        if let Some(progress) = Progress::of(record) {
-            self.progress = progress;
-        }
-        if let Some(key) = EncodedKey::of_record(record) {
-            return Some(StoredKey::Encoded(key));
-        }
-        let key = self.reader.normal_key(record.key?);
-        if self.selection.has(&key) { Some(StoredKey::Plain(key.into_owned())) } else { None }
-    }
-
-    fn add(&mut self, key: StoredKey, record: ValueRecord, bytes: usize) -> Outcome<()> {
-        self.keeps_tombstones |= matches!(key, StoredKey::Encoded(_));
-        let place = (record.partition, key);
-        if let Some((_, older_bytes)) = self.records.remove(&place) {
-            self.bytes -= older_bytes;
-        }
-
-        if self.selection.has_value_of(&record) || self.keeps_tombstones {
-            self.bytes += bytes;
-            self.records.insert(place, (record, bytes));
-        }
-        if self.bytes > self.bytes_max { Err("the records need too much memory".into()) } else { Ok(()) }
-    }
-
-    /// Returns the last record of a key in a topic with puts.
-    fn get(&self, key: &[u8]) -> Option<&ValueRecord> {
-        self.records.get(&(0, StoredKey::Plain(key.to_vec()))).map(|(record, _)| record)
-    }
-
-    /// Returns the offsets of a partition's values below `end`. A named key's tombstone counts as one.
-    fn values_below(&self, partition: i32, end: i64) -> BTreeSet<i64> {
-        let from_partition = self.records.range((partition, StoredKey::Plain(Vec::new()))..);
-        let own = from_partition.map(|(_, (record, _))| record).take_while(|record| record.partition == partition);
-        let answers = own.filter(|record| record.value.is_some() || !self.selection.keys.is_empty());
-        answers.map(|record| record.offset).filter(|offset| *offset < end).collect()
-    }
-
-    /// Returns the records by the normal form of their keys.
-    fn into_keys(mut self, texts: Vec<Option<String>>) -> BTreeMap<Vec<u8>, Vec<ValueRecord>> {
-        let mut texts = texts.into_iter();
-        let mut keys: BTreeMap<Vec<u8>, Vec<ValueRecord>> = BTreeMap::new();
-        for ((_, stored), (record, _)) in self.records {
-            let key = stored.into_normal(&mut self.reader, &mut texts);
-            if self.selection.has(&key) {
-                keys.entry(key).or_insert_with(|| Vec::with_capacity(1)).push(record);
-            }
-        }
-        keys
     }
 }
 

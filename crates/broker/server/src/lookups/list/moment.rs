@@ -8,7 +8,7 @@ use std::fmt;
 
 use client::reading::Batch;
 
-use super::Collector;
+use super::collector::Collector;
 use super::gaps::{Gap, gap_of};
 
 /// Why the values of a past time are unknown for good.

@@ -6,6 +6,7 @@ use protocol::messages::FetchResponse;
 use protocol::messages::fetch_response::{AbortedTransaction, FetchableTopicResponse, PartitionData};
 use protocol::records::{BatchBuilder, Header};
 
+use super::collector::RECORD_OVERHEAD_BYTES;
 use super::*;
 
 const BYTES_MAX: usize = 10_000;
@@ -78,8 +79,27 @@ fn accept_from(run: &mut Run, leader: i32, data: PartitionData, now_ms: i64) -> 
     let partition_index = request.topics[0].partitions[0].partition;
     for batch in run.reading.accept(leader, &request, response(PartitionData { partition_index, ..data })).unwrap() {
         run.listing.add(&batch)?;
+        if run.listing.needs_spill() {
+            run.listing.spill(texts(run))?;
+        }
     }
-    run.listing.steer(&mut run.reading, now_ms)
+    run.listing.steer(&mut run.reading, now_ms)?;
+    if run.listing.needs_spill() {
+        run.listing.spill(texts(run))?;
+        run.listing.steer(&mut run.reading, now_ms)?;
+    }
+    Ok(())
+}
+
+/// Each encoded key means `pen`.
+fn texts(run: &Run) -> Vec<Option<String>> {
+    vec![Some("pen".to_owned()); run.listing.encoded_records().len()]
+}
+
+/// Lets a list spill as soon as it has this many short records.
+fn spilling(mut run: Run, records: usize) -> Run {
+    run.listing.allow_spills(tempfile::tempfile, records * RECORD_OVERHEAD_BYTES).unwrap();
+    run
 }
 
 fn accept(run: &mut Run, data: PartitionData) -> Result<(), String> {
@@ -90,10 +110,9 @@ fn position(run: &Run) -> Option<i64> {
     run.reading.next_fetch().map(|(_, request)| request.topics[0].partitions[0].fetch_offset)
 }
 
-/// Each encoded key means `pen`.
 fn finish(run: Run) -> Result<ValueList, String> {
     assert_eq!(position(&run), None);
-    let texts = vec![Some("pen".to_owned()); run.listing.encoded_records().len()];
+    let texts = texts(&run);
     let topic = run.listing.topic.clone();
     run.listing.finish(texts, &topic, NOW_MS)
 }
@@ -156,6 +175,52 @@ fn replaced_and_deleted_values_need_no_memory() {
 }
 
 #[test]
+fn a_list_has_the_same_rows_and_hidden_records_wherever_it_spills() {
+    const KEYS: [&str; 7] = ["pen", r#""pen""#, ENCODED, "ink", "cap", "잉크", ""];
+    const VALUES: [&str; 3] = ["", "a", "bb"];
+    const RECORDS: i64 = 300;
+
+    let list = |partitions: usize, seed: u64, run_records: usize| {
+        let mut run = spilling(begin(topic(partitions, &[]), "", 0, &vec![RECORDS; partitions]), run_records);
+        let mut number = 0_u64;
+        while let Some(offset) = position(&run) {
+            number += 1;
+            let draw = (seed << 32 | number).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29).wrapping_mul(31) >> 8;
+            let record = ((draw % 5) as i64, KEYS[(draw % 7) as usize], VALUES[(draw % 3) as usize]);
+            accept(&mut run, data(offset, &[record], RECORDS)).unwrap();
+        }
+        let has_spilled = run.listing.runs.as_ref().is_some_and(|runs| !runs.is_empty());
+        let ValueList { rows, hidden, keyless, .. } = finish(run).unwrap();
+        (has_spilled, rows, hidden, keyless)
+    };
+
+    for partitions in [1, 3] {
+        for seed in 0..5 {
+            let (has_spilled, rows, hidden, keyless) = list(partitions, seed, 1000);
+            assert!(!has_spilled);
+            for run_records in [1, 2, 4] {
+                assert_eq!(list(partitions, seed, run_records), (true, rows.clone(), hidden.clone(), keyless));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_list_that_spills_can_exceed_its_memory_but_its_file_drops_replaced_records() {
+    let key = |offset: i64| &*(offset % 100).to_string().leak();
+    let mut run = spilling(begin(topic(1, &[]), "", 0, &[5000]), 2);
+    while let Some(offset) = position(&run) {
+        accept(&mut run, data(offset, &[(1, key(offset), "a")], 5000)).unwrap();
+    }
+
+    let topic = run.listing.topic.clone();
+    let list = run.listing.finish_lazily(Vec::new(), &topic, NOW_MS).unwrap();
+    assert!(list.rows.records_left() < 1000);
+    let offsets = list.load().unwrap().rows.into_iter().map(|(_, answer)| answer.record.unwrap().offset);
+    assert_eq!(BTreeSet::from_iter(offsets), BTreeSet::from_iter(4900..5000));
+}
+
+#[test]
 fn empty_headers_count_toward_the_memory() {
     let headers = vec![Header { key: Bytes::new(), value: None }; 1000];
     let batch = BatchBuilder::new(0, Compression::None).append(1, Some(b"k"), Some(b"v"), &headers).build();
@@ -200,6 +265,23 @@ fn a_gap_fails_no_list_whose_values_still_exist() {
     accept(&mut listing, data(0, &[(1, "pen", "a")], 9)).unwrap();
     accept(&mut listing, data(1, &[(1, "ink", "b"), (1, "pen", "later")], 9)).unwrap();
     assert_eq!(shown(listing), "cap=c ink=b pen=a");
+}
+
+#[test]
+fn a_second_read_confirms_the_spilled_values_that_no_later_record_has_replaced() {
+    let first_read = || {
+        let mut run = spilling(begin(ListedTopic { delete_retention_ms: 0, ..topic(1, &[]) }, "", 0, &[4]), 2);
+        accept(&mut run, data(0, &[(1, "pen", "a"), (1, "ink", "b")], 4)).unwrap();
+        accept(&mut run, data(3, &[(1, ENCODED, "c")], 4)).unwrap();
+        assert_eq!(position(&run), Some(1));
+        run
+    };
+
+    let mut intact = first_read();
+    accept(&mut intact, data(1, &[(1, "ink", "b")], 4)).unwrap();
+    assert_eq!(shown(intact), "ink=b pen=c");
+
+    assert_eq!(accept(&mut first_read(), data(3, &[(1, ENCODED, "c")], 4)).unwrap_err(), OVERTAKEN);
 }
 
 #[test]
@@ -317,6 +399,16 @@ fn a_list_reads_the_whole_log_if_a_named_record_is_gone() {
     accept(&mut run, compacted()).unwrap();
     assert_eq!(position(&run), Some(0));
     accept(&mut run, compacted()).unwrap();
+    assert_eq!(shown(run), "pen=new");
+}
+
+#[test]
+fn a_list_that_reads_the_whole_log_again_forgets_its_spilled_records() {
+    let mut run = spilling(begin_live(&[0, 1], 3), 1);
+    accept(&mut run, data(0, &[(1, "erased", "a")], 3)).unwrap();
+    for _ in 0..2 {
+        accept(&mut run, data(2, &[(1, "pen", "new")], 3)).unwrap();
+    }
     assert_eq!(shown(run), "pen=new");
 }
 

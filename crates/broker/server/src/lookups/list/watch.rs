@@ -16,7 +16,8 @@ use protocol::messages::{GetValueResponse, ValueRecord};
 use protocol::records::{RecordRefs, open_batch};
 use protocol::view::Progress;
 
-use super::{Collector, Selection, StoredKey, ValueList, kept_bytes, view_age_max_ms};
+use super::collector::{Collector, StoredKey, kept_bytes};
+use super::{Selection, ValueList, view_age_max_ms};
 use crate::lookups::replica_index::{Outcome, copy_of};
 use crate::node::long_work::{LARGE_REQUEST_BYTES, run_blocking};
 

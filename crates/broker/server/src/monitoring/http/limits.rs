@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, HttpBody};
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{Method, StatusCode, header};
 use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
@@ -134,10 +134,10 @@ pub(super) fn with_console(routes: Router, console: Router, connections_max: usi
         lookups_by_address: Shares::new(LOOKUPS_BY_ADDRESS, connections_max - RESERVED_CONNECTIONS),
         watches: Shares::new(WATCHES, WATCHES_MAX.min((connections_max - RESERVED_CONNECTIONS) / 2)),
     });
-    routes.fallback_service(Router::new().fallback(respond).with_state(console))
+    routes.fallback(move |request: Request| respond(Arc::clone(&console), request))
 }
 
-async fn respond(State(console): State<Arc<Console>>, request: Request) -> Response {
+async fn respond(console: Arc<Console>, request: Request) -> Response {
     if is_lookup_or_put(request.method(), request.uri().path()) {
         return look_up(&console, request).await;
     }
