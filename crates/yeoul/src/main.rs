@@ -1,6 +1,7 @@
 //! The `yeoul` program: the server and its own commands.
 //! The crate `yeoul_tools` has the commands that replace Kafka's tools.
 
+mod allocator;
 #[cfg(test)]
 mod command_conventions;
 mod command_line;
@@ -104,10 +105,6 @@ fn main() -> ExitCode {
 
     if let Err(reason) = command_line::check_verb(&line) {
         return Failure::Usage(reason).report(false);
-    }
-
-    if cli.command.is_server() {
-        commands::limit_arenas();
     }
 
     let loggers = match logging::start(&cli.log, cli.command.server_log()) {

@@ -147,6 +147,26 @@ def test_fields_with_taken_repeated_or_hostile_names_lose_no_value(shell):
     assert shell.values("select f499, _rest from wide", notice="have no column") == [[499, '{"f500":500,"f501":501}']]
 
 
+@pytest.mark.parametrize("policy", ["delete", "compact"])
+def test_a_query_that_names_few_columns_has_the_result_of_the_whole_table(shell, policy):
+    topic = f"few_{policy}"
+    values = [
+        {"item": "pen", "Units": 2, "home": {"city": "서울", "units": 9}, "it's": 1, "_key": "own", "tags": [1, 2]},
+        {"item": "ink", "Units": 3.5, "UNITS": 4, "note": 'a "long" text \\ with escapes\n'},
+        {"note": "nothing that a query names"},
+        "no object",
+    ]
+    records = [{"key": str(n), "value": json.dumps(it), "headers": {"h": str(n)}} for n, it in enumerate(values)]
+    shell.fill(topic, records, configs={"cleanup.policy": policy})
+    columns = ['"' + name + '"' for name in shell.types(topic)]
+
+    for selected in [*columns, "count(*)", "home.city, len(tags)", "upper(item), _key"]:
+        own, whole = (f"select {selected} from {table} order by all" for table in (topic, f"(from {topic})"))
+        outputs = [shell.yeoul("sql", "--output=json", query) for query in (own, whole)]
+        assert [it.returncode for it in outputs] == [0, 0], outputs
+        assert outputs[0].stdout == outputs[1].stdout, selected
+
+
 def test_an_empty_topic_is_a_table_without_rows(shell):
     shell.create("empty", 3)
     assert shell.types("empty") == {"_value": "VARCHAR", **PARTS}

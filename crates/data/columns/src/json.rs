@@ -280,6 +280,7 @@ impl Parser<'_> {
         is_next
     }
 
+    #[inline(always)]
     fn value(&mut self, levels_left: usize) -> Parsed<()> {
         let first = self.skip_space();
         let start = self.at;
@@ -316,7 +317,7 @@ impl Parser<'_> {
                 return Err(TOO_MANY_TOKENS);
             }
             if matches!(kind, Kind::Object) {
-                self.name(levels_left)?;
+                self.name()?;
             }
             self.value(levels_left)?;
             self.skip_space();
@@ -330,18 +331,22 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn name(&mut self, levels_left: usize) -> Parsed<()> {
+    fn name(&mut self) -> Parsed<()> {
         let Some(b'"') = self.skip_space() else { return Err(INVALID) };
-        self.value(levels_left)?;
+        let start = self.at;
+        let kind = self.string()?;
+        self.tokens.push(Token::plain(kind, start, self.at, self.tokens.len() + 1));
+
         self.skip_space();
         if self.take(b':') { Ok(()) } else { Err(INVALID) }
     }
 
+    #[inline(always)]
     fn string(&mut self) -> Parsed<Kind> {
         let mut kind = Kind::Text;
         let mut rest = &self.bytes[self.at + 1..];
         loop {
-            rest = match rest {
+            rest = match skip_plain_words(rest) {
                 [b'"', rest @ ..] => {
                     self.at = self.bytes.len() - rest.len();
                     return Ok(kind);
@@ -382,6 +387,26 @@ impl Parser<'_> {
         }
         if self.at > start { Ok(()) } else { Err(INVALID) }
     }
+}
+
+/// Skips the bytes of a string that are no quote, backslash or control character, eight at a time.
+/// It leaves the last seven bytes of a text to its caller.
+#[inline(always)]
+fn skip_plain_words(mut bytes: &[u8]) -> &[u8] {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    // Sets the high bit of the first byte below a limit, and of no earlier one.
+    let below = |word: u64, limit: u8| word.wrapping_sub(ONES * u64::from(limit)) & !word & (ONES << 7);
+    let equal = |word: u64, byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+
+    while let Some((chunk, rest)) = bytes.split_first_chunk() {
+        let word = u64::from_le_bytes(*chunk);
+        let special = equal(word, b'"') | equal(word, b'\\') | below(word, 0x20);
+        if special != 0 {
+            return &bytes[special.trailing_zeros() as usize / 8..];
+        }
+        bytes = rest;
+    }
+    bytes
 }
 
 /// Skips the bytes of an escape sequence after its backslash.

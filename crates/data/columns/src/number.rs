@@ -51,6 +51,23 @@ impl Number {
         [self.length + self.exponent, -self.exponent].map(|places| places.clamp(0, 255) as u8)
     }
 
+    /// Returns the [`places`](Number::places) of a text. A short one with a point, such as a price, needs no parsing.
+    pub fn places_of(text: &str) -> Option<[u8; 2]> {
+        let unsigned = text.strip_prefix('-').unwrap_or(text).as_bytes();
+        let is_digits = |part: &[u8]| !part.is_empty() && part.iter().all(u8::is_ascii_digit);
+        if unsigned.len() <= DOUBLE_DIGITS
+            && let Some(point) = unsigned.iter().position(|byte| *byte == b'.')
+            && let (whole, [_, fraction @ ..]) = unsigned.split_at(point)
+            && is_digits(whole)
+            && is_digits(fraction)
+        {
+            let leading_zeros = whole.iter().take_while(|byte| **byte == b'0').count();
+            let trailing_zeros = fraction.iter().rev().take_while(|byte| **byte == b'0').count();
+            return Some([whole.len() - leading_zeros, fraction.len() - trailing_zeros].map(|places| places as u8));
+        }
+        Number::parse(text).map(Number::places)
+    }
+
     /// Returns the number times `10^scale`, if that is an integer.
     pub fn scaled(self, scale: u8) -> Option<i128> {
         self.digits.checked_mul(10_i128.checked_pow((self.exponent + i64::from(scale)).try_into().ok()?)?)
@@ -126,4 +143,16 @@ pub fn from_twos_complement(bytes: &[u8]) -> String {
 
     let digits = digits.iter().rev().filter_map(|digit| char::from_digit(*digit, 10));
     is_negative.then_some('-').into_iter().chain(digits).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_text_has_the_places_of_its_number() {
+        for text in ["0.0", "-0.050", "10.0", "120.500", "007.10", "1.5e3", "1.", ".5", "-", "1234567890123456.5"] {
+            assert_eq!(Number::places_of(text), Number::parse(text).map(Number::places), "{text}");
+        }
+    }
 }

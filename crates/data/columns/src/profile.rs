@@ -140,7 +140,7 @@ impl Values {
             return Values { traits: traits | NUMBER | FRACTION, whole, scale, has_nan: false };
         }
 
-        let [whole, mut scale] = Number::parse(text).map_or([u8::MAX; 2], Number::places);
+        let [whole, mut scale] = Number::places_of(text).unwrap_or([u8::MAX; 2]);
         if usize::from(whole.saturating_add(scale)) > DOUBLE_DIGITS && exact_double(text).is_none() {
             traits |= NOT_DOUBLE;
         }

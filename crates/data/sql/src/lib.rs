@@ -8,7 +8,7 @@
 //! 1. `query` (pure) finds the topics in the query.
 //!    The caller reads their committed records or current values. `window` (pure) finds the newest part.
 //! 2. `rows` (pure) turns each record into a line of JSON, and adds it to the profile, which starts from the lake's
-//!    `catalog`. The lines go to temporary files without names.
+//!    `catalog`. The lines go to temporary files without names. `projection` (pure) omits what the query cannot use.
 //!    If DuckDB would misread them, `fields` (pure) converts them to the final types.
 //! 3. `yeoul sql` starts the user's DuckDB with the views.
 //! 4. The console takes the same steps with the viewer's permissions.
@@ -22,6 +22,7 @@ pub mod grouping;
 pub mod names;
 pub mod pitfalls;
 pub mod program;
+pub mod projection;
 pub mod query;
 pub mod rows;
 pub mod sandbox;

@@ -14,7 +14,7 @@ const BEFORE_TABLE_AT_START: [&str; 4] = ["copy", "desc", "show", "table"];
 /// Keywords that can replace a table.
 const INSTEAD_OF_TABLE: [&str; 6] = ["from", "lateral", "select", "table", "values", "with"];
 /// Keywords that end a list of tables.
-const AFTER_TABLES: [&str; 13] = [
+pub(crate) const AFTER_TABLES: [&str; 13] = [
     "except",
     "group",
     "having",

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::catalog::LakeTable;
 use super::fields::{Writer, is_plain};
 use super::names::Scope;
+use super::projection::{Parts, Projection};
 
 const HISTORY: &str =
     "its rows are records, so a key can appear several times. lake.topics.TOPIC has the newest row of each key";
@@ -107,6 +108,8 @@ pub struct Rows {
     pub(crate) declared: String,
     pub(crate) declarations: Vec<Declaration>,
     reader: Reader,
+    /// With one, the lines omit what its query cannot use. The columns still describe the whole records.
+    pub projection: Option<Projection>,
     /// The columns of the values, after [`Rows::finish`].
     pub layout: Layout,
     /// The number of values that did not fit a declared type, by the path of their column.
@@ -309,12 +312,17 @@ impl Rows {
 
         let start = lines.len();
         write_number("{\"_partition\":", record.partition.into(), lines)?;
-        write_number(",\"_offset\":", record.offset, lines)?;
-        if (0..=TIMESTAMP_MS_MAX).contains(&record.timestamp) {
+        let parts = self.projection.as_ref().map_or(Parts::ALL, |projection| projection.parts);
+        if parts.offset {
+            write_number(",\"_offset\":", record.offset, lines)?;
+        }
+        if parts.timestamp && (0..=TIMESTAMP_MS_MAX).contains(&record.timestamp) {
             write_number(",\"_timestamp\":", record.timestamp, lines)?;
         }
 
-        if let Some(key) = record.key.and_then(|bytes| self.reader.key_text(bytes, key, &self.profile)) {
+        if parts.key
+            && let Some(key) = record.key.and_then(|bytes| self.reader.key_text(bytes, key, &self.profile))
+        {
             let text = as_text(&key);
             write_text("_key", &text, lines)?;
             if text.as_bytes() != &*key {
@@ -322,8 +330,10 @@ impl Rows {
                 write_bytes("_key", &key, lines)?;
             }
         }
-        write_headers(record.headers, lines)?;
-        self.write_header_bytes(record.headers, lines)?;
+        if parts.headers {
+            write_headers(record.headers, lines)?;
+            self.write_header_bytes(record.headers, lines)?;
+        }
         if let Some(object) = object {
             if let Some(label) = &object.label {
                 write_label(label, lines)?;
@@ -353,9 +363,10 @@ impl Rows {
 
     fn write_value(&mut self, value: &[u8], lines: &mut Vec<u8>) -> io::Result<()> {
         let note = &mut |field: &str, change| self.changes.note(field, change);
-        match self.reader.value(value, &mut self.profile, note).map(|parsed| parsed.document.source(0)) {
-            Ok(object) => write_fields(object, lines),
-            Err(_) => self.other_values = self.other_values.max(write_bytes("_value", value, lines)?),
+        match (self.reader.value(value, &mut self.profile, note), &mut self.projection) {
+            (Ok(parsed), Some(projection)) => write_needed_fields(&parsed.document, projection, lines),
+            (Ok(parsed), None) => write_fields(parsed.document.source(0), lines),
+            (Err(_), _) => self.other_values = self.other_values.max(write_bytes("_value", value, lines)?),
         }
         Ok(())
     }
@@ -404,8 +415,29 @@ fn write_fields(object: &str, lines: &mut Vec<u8>) {
     if !fields.is_empty() {
         lines.extend_from_slice(b"\t,");
     }
-    // In valid JSON, a line break can occur only between tokens.
-    for part in fields.split('\n') {
+    write_without_breaks(fields, lines);
+}
+
+/// A value with a schema keeps all its fields, because a later schema can rename them.
+fn write_needed_fields(document: &Document, projection: &mut Projection, lines: &mut Vec<u8>) {
+    let mut separator = &b"\t,"[..];
+    for (position, index) in document.members(0).enumerate() {
+        if projection.has_member(document, position, index) {
+            lines.extend_from_slice(separator);
+            lines.extend_from_slice(document.source(index - 1).as_bytes());
+            lines.push(b':');
+            write_without_breaks(document.source(index), lines);
+            separator = b",";
+        }
+    }
+}
+
+/// In valid JSON, a line break can occur only between tokens.
+fn write_without_breaks(json: &str, lines: &mut Vec<u8>) {
+    if !json.as_bytes().contains(&b'\n') {
+        return lines.extend_from_slice(json.as_bytes());
+    }
+    for part in json.split('\n') {
         lines.extend_from_slice(part.as_bytes());
     }
 }

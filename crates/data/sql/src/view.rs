@@ -7,6 +7,7 @@ use super::tokens::{identifier, literal};
 
 /// DuckDB's default for the size of the longest line.
 const LINE_BYTES: usize = 16 << 20;
+const UNREAD_COLUMN: &str = "a column was not read, because the query does not name it. Write `from (from TOPIC)`";
 const TIME: &str = "TIMESTAMP WITH TIME ZONE";
 const HEADERS: &str = "STRUCT(key VARCHAR, value VARCHAR)[]";
 
@@ -30,13 +31,20 @@ pub fn create(topic: &str, rows: &Rows, paths: &[String]) -> String {
     let types = fields.chain(PARTS.into_iter().chain(labels(rows)).map(|(name, sql)| (name, sql.to_owned())));
     let types: Vec<String> = types.map(|(name, sql)| format!("{}: {}", identifier(name), literal(&sql))).collect();
     let paths: Vec<String> = paths.iter().map(|path| literal(path)).collect();
-    let selection = Vec::from_iter(selection(rows).iter().map(|it| format!("{} AS {}", it.sql, identifier(&it.name))));
+    let mut selected = Vec::new();
+    for Selected { name, kind, mut sql } in selection(rows) {
+        // The lines can lack its values, so it must not answer with nulls.
+        if rows.projection.as_ref().is_some_and(|projection| !projection.has(&name)) {
+            sql = format!("error({})::{kind}", literal(UNREAD_COLUMN));
+        }
+        selected.push(format!("{sql} AS {}", identifier(&name)));
+    }
 
     format!(
         "CREATE VIEW {} AS SELECT {} FROM read_json([{}], format = 'newline_delimited', records = true, \
          compression = 'uncompressed', hive_partitioning = false, maximum_object_size = {}, columns = {{{}}});\n",
         identifier(topic),
-        selection.join(", "),
+        selected.join(", "),
         paths.join(", "),
         LINE_BYTES.max(rows.line_bytes_max + 1),
         types.join(", "),

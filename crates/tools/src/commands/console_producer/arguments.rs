@@ -93,7 +93,7 @@ pub struct ConsoleProducerArgs {
     /// Required acknowledgements: 0 (none), 1 (leader), -1 or all (all in-sync replicas) [default: -1]
     #[arg(long, value_name = "ACKS", allow_hyphen_values = true, hide_possible_values = true, value_parser = SuggestedValues(&["0", "1", "-1", "all"]))]
     pub request_required_acks: Option<String>,
-    /// Maximum size of a batch in bytes [default: 16384]
+    /// Maximum size of a batch in bytes [default: 16384, or more for a large file without keys]
     #[arg(long, alias = "max-partition-memory-bytes", value_name = "BYTES")]
     pub batch_size: Option<usize>,
     /// Time that a batch waits for more records [default: 1000]
@@ -146,6 +146,8 @@ pub struct Plan {
     pub sync: bool,
     /// Whether all records have the key of `--key`.
     pub has_one_key: bool,
+    /// Whether the size of a batch may follow the input. Kafka's tool has a fixed one.
+    pub adapts_batches: bool,
     /// Whether no flag chooses the partition.
     pub follows_key: bool,
     pub client: ClientOptions,
@@ -166,8 +168,12 @@ impl ConsoleProducerArgs {
             return Err(Failure::Failed(format!("unsupported reader: {class}. Use {LINE_READER}")));
         }
 
-        let settings = self.settings()?;
+        let mut settings = Settings::read(self.command_config.as_deref(), &self.command_property)?;
+        let has_batch_size = self.batch_size.is_some() || settings.text(BATCH_SIZE).is_some();
+        self.add_flags(&mut settings);
+
         Ok(Plan {
+            adapts_batches: !has_batch_size && is_called_by_short_name("produce"),
             error: check_no_transactions(&settings, &topic).err(),
             topic: topic.into(),
             encoding: self.encoding()?,
@@ -240,8 +246,7 @@ impl ConsoleProducerArgs {
         format.with_key(self.key.clone()).map_err(Failure::Usage)
     }
 
-    fn settings(&self) -> Result<Settings, Failure> {
-        let mut settings = Settings::read(self.command_config.as_deref(), &self.command_property)?;
+    fn add_flags(&self, settings: &mut Settings) {
         settings.flag(ACKS, self.request_required_acks.as_ref(), Some("-1"));
         settings.flag(BATCH_SIZE, self.batch_size, Some("16384"));
         settings.flag(LINGER_MS, self.timeout, Some("1000"));
@@ -251,7 +256,6 @@ impl ConsoleProducerArgs {
         settings.flag(MAX_BLOCK_MS, self.max_block_ms, Some("60000"));
         settings.flag(BUFFER_MEMORY, self.max_memory_bytes, Some("33554432"));
         settings.flag(COMPRESSION_TYPE, self.compression_codec.as_ref(), Some("none"));
-        Ok(settings)
     }
 }
 

@@ -19,6 +19,7 @@ use crate::terminal::units::size;
 const CHUNK_BYTES: usize = 64 * 1024;
 /// The maximum number of queued chunks.
 const CHUNKS_MAX: usize = 4;
+const LARGE_FILE_BYTES: i64 = 4 << 20;
 /// Up to this size, a line that is too large fails alone, and the command continues with the next line.
 const LINE_BYTES_ALLOWED: usize = 32 << 20;
 
@@ -54,13 +55,13 @@ impl Reader {
     /// Returns the lines that this chunk completes. An empty chunk is the end of the input.
     fn push(&mut self, chunk: &[u8]) -> io::Result<Vec<Bytes>> {
         let mut lines = match &mut self.decoder {
-            None => self.splitter.push(chunk),
+            None => self.splitter.push(&Bytes::copy_from_slice(chunk)),
             Some(decoder) => {
                 let explain = |why: io::Error| match why.kind() {
                     io::ErrorKind::Unsupported => io::Error::other(format!("Standard input: {why}")),
                     _ => io::Error::other(format!("Standard input: {why}. {KEEP_BYTES}")),
                 };
-                self.splitter.push(decoder.decode(chunk, chunk.is_empty()).map_err(explain)?.as_bytes())
+                self.splitter.push(&decoder.decode(chunk, chunk.is_empty()).map_err(explain)?.into())
             }
         };
 
@@ -83,6 +84,11 @@ impl Reader {
 
 /// The lines of each chunk of the input. The channel closes at the end of the input.
 pub type Lines = mpsc::Receiver<io::Result<Vec<Bytes>>>;
+
+/// Whether standard input is a file with enough lines to fill large batches.
+pub fn is_large_file() -> bool {
+    rustix::fs::fstat(io::stdin()).is_ok_and(|file| file.st_size >= LARGE_FILE_BYTES)
+}
 
 /// Starts to read. If standard input and output are terminals, it prints a prompt for each line.
 pub fn lines(encoding: InputEncoding, record_bytes_max: usize) -> io::Result<Lines> {

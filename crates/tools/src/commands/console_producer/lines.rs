@@ -1,6 +1,7 @@
 //! Converts lines to records. The input is bytes and does not have to be UTF-8.
 
 use bytes::Bytes;
+use memchr::memchr2_iter;
 use protocol::records::Header;
 use serde::de::IgnoredAny;
 
@@ -19,26 +20,33 @@ pub struct LineSplitter {
 }
 
 impl LineSplitter {
-    /// Returns the lines that this chunk completes.
-    pub fn push(&mut self, chunk: &[u8]) -> Vec<Bytes> {
+    /// Returns the lines that this chunk completes. They share its memory.
+    pub fn push(&mut self, chunk: &Bytes) -> Vec<Bytes> {
         let mut lines = Vec::new();
-        let mut chunk = chunk;
-        while let Some(first) = chunk.first() {
-            if std::mem::take(&mut self.after_return) && *first == b'\n' {
-                chunk = &chunk[1..];
-                continue;
+        let mut start = 0;
+        for end in memchr2_iter(b'\n', b'\r', chunk) {
+            let continues_break = self.after_return && end == start && chunk[end] == b'\n';
+            if !continues_break {
+                lines.push(self.complete(chunk.slice(start..end)));
             }
-
-            let Some(end) = chunk.iter().position(|byte| matches!(byte, b'\n' | b'\r')) else {
-                self.rest.extend_from_slice(chunk);
-                break;
-            };
-            self.rest.extend_from_slice(&chunk[..end]);
-            lines.push(Bytes::from(std::mem::take(&mut self.rest)));
             self.after_return = chunk[end] == b'\r';
-            chunk = &chunk[end + 1..];
+            start = end + 1;
+        }
+
+        if start < chunk.len() {
+            self.after_return = false;
+            self.rest.extend_from_slice(&chunk[start..]);
         }
         lines
+    }
+
+    /// Joins the end of a line with its start in earlier chunks.
+    fn complete(&mut self, end: Bytes) -> Bytes {
+        if self.rest.is_empty() {
+            return end;
+        }
+        self.rest.extend_from_slice(&end);
+        std::mem::take(&mut self.rest).into()
     }
 
     /// The size of the line that has not ended yet.
@@ -259,10 +267,10 @@ impl LineFormat {
 
 /// Returns the position of `wanted` in `text`.
 fn find(text: &[u8], wanted: &[u8]) -> Option<usize> {
-    if wanted.is_empty() {
-        return Some(0);
+    match wanted {
+        [byte] => memchr::memchr(*byte, text),
+        _ => memchr::memmem::find(text, wanted),
     }
-    text.windows(wanted.len()).position(|window| window == wanted)
 }
 
 #[cfg(test)]
@@ -271,7 +279,8 @@ mod tests {
 
     fn lines(chunks: &[&str]) -> Vec<String> {
         let mut splitter = LineSplitter::default();
-        let mut lines: Vec<Bytes> = chunks.iter().flat_map(|chunk| splitter.push(chunk.as_bytes())).collect();
+        let mut lines: Vec<Bytes> =
+            chunks.iter().flat_map(|chunk| splitter.push(&Bytes::copy_from_slice(chunk.as_bytes()))).collect();
         lines.extend(splitter.finish());
         lines.iter().map(|line| String::from_utf8(line.to_vec()).unwrap()).collect()
     }

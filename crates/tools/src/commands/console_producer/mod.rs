@@ -14,10 +14,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{ClientError, Cluster, DeliveryResult, Producer, ProducerRecord, Receipt};
+use config::keys::topic::MAX_MESSAGE_BYTES;
 use formats::decoder::Part;
 use protocol::ErrorCode;
 use text::shell_word;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 pub use arguments::ConsoleProducerArgs;
 use arguments::Plan;
@@ -36,6 +37,7 @@ use crate::terminal::units::counted;
 
 /// How long the first record may wait for the topic's metadata after a stop signal.
 const LOOKUP_GRACE: Duration = Duration::from_secs(1);
+const BULK_BATCH_BYTES: usize = 256 << 10;
 
 /// Sends every line. Fails if a record could not be delivered.
 pub fn run(args: ConsoleProducerArgs) -> Result<(), Failure> {
@@ -69,6 +71,16 @@ async fn produce(mut plan: Plan, brokers: &Brokers) -> Result<(), Failure> {
         };
     }
 
+    // A lookup of a key reads its whole batch.
+    if let Some(cluster) = &mut lookup
+        && plan.adapts_batches
+        && !(plan.has_one_key || plan.format.parses_key())
+        && input::is_large_file()
+        && let Some(bytes) = Box::pin(bulk_batch_bytes(cluster, &plan)).await
+    {
+        plan.producer.batch_bytes = bytes;
+    }
+
     let counts = Counts::default();
     let linger = plan.producer.linger;
     let describe = format!("yeoul topics --describe --topic {}{}", shell_word(&plan.topic), brokers.flags());
@@ -83,6 +95,15 @@ async fn produce(mut plan: Plan, brokers: &Brokers) -> Result<(), Failure> {
         end = send => end,
         failure = stall, if !is_called_as_script() => Err(failure),
     }
+}
+
+/// Returns the size for the batches of a large file, or `None` if the broker does not tell the topic's limit.
+async fn bulk_batch_bytes(cluster: &mut Cluster, plan: &Plan) -> Option<usize> {
+    let setting = timeout(LOOKUP_GRACE, cluster.topic_setting(&plan.topic, MAX_MESSAGE_BYTES.name)).await;
+    let topic_bytes_max: usize = setting.ok()?.ok()?.parse().ok()?;
+    // A codec can enlarge a batch.
+    let bytes = BULK_BATCH_BYTES.min(topic_bytes_max.min(plan.producer.request_bytes_max) / 2);
+    Some(bytes.max(plan.producer.batch_bytes))
 }
 
 /// A producer and the records without a result.

@@ -1,6 +1,5 @@
 //! `yeoul server`: runs a broker, with or without a properties file.
 
-mod arenas;
 mod background;
 pub mod container;
 pub mod default_tier;
@@ -32,7 +31,6 @@ use yeoul_tools::scripts::is_called_as_script;
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::json_log::is_json;
 
-pub use self::arenas::limit_arenas;
 pub use self::format::format_standalone;
 use super::health::HealthSocket;
 use super::running_brokers::running_brokers;
@@ -49,6 +47,9 @@ const EXAMPLES: &str = "\
 pub const REGISTRY_PORT: u16 = 8081;
 /// The distance from the port of the clients to the port of the console, as from 9092 to 9095.
 pub const CONSOLE_PORT_DISTANCE: u16 = 3;
+
+/// With this environment variable, the metrics have the times for which locks are held.
+const LOCK_TIMES: &str = "YEOUL_LOCK_TIMES";
 
 /// The time limit for a clean shutdown. systemd kills a service after 90 s.
 const STOP_MAX: Duration = Duration::from_secs(60);
@@ -180,6 +181,9 @@ pub fn run(args: ServerArgs, loggers: Loggers) -> Result<(), Failure> {
 
 fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     host::forbid_core_dumps();
+    if std::env::var_os(LOCK_TIMES).is_some() {
+        host::threads::start_hold_times();
+    }
     if !IS_OPTIMIZED {
         tracing::info!("{NOT_OPTIMIZED}");
     }
@@ -198,6 +202,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     server::check_stored_protections(&config, &*host.disk).map_err(|error| error.to_string())?;
 
     let runtime = tokio::runtime::Runtime::new().map_err(|error| format!("cannot start threads: {error}"))?;
+    runtime.spawn(crate::allocator::trim_regularly());
     let served = runtime.block_on(async {
         let mut signals = StopSignals::listen().map_err(|error| error.to_string())?;
         if args.temporary {

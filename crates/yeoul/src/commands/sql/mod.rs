@@ -17,6 +17,7 @@ use std::time::Duration;
 use clap::Args;
 use sql::catalog::{Catalog, LakeTable};
 use sql::names::Scope;
+use sql::projection::Projection;
 use sql::query::{Query, SNAPSHOTS, borrows_offset};
 use sql::scratch::Scratch;
 use sql::{grouping, names, pitfalls, view};
@@ -102,6 +103,12 @@ impl SqlArgs {
 
 /// Runs the command.
 pub fn run(args: &SqlArgs) -> Result<(), Failure> {
+    // The restart must precede the read of standard input.
+    let is_beside_broker = memory::is_beside_broker();
+    if is_beside_broker {
+        crate::allocator::restart_for_limit()?;
+    }
+
     let program = duckdb::find(args.duckdb.as_deref(), "yeoul sql")?;
     let text = args.query_text()?;
     args.output.check(text.as_deref(), stdout().is_terminal()).map_err(Failure::Usage)?;
@@ -110,7 +117,7 @@ pub fn run(args: &SqlArgs) -> Result<(), Failure> {
     host::raise_open_files();
     block_on(async {
         let mut interrupt = Interrupt::listen()?;
-        let reservation = memory::reserve()?;
+        let reservation = if is_beside_broker { Some(memory::reserve()?) } else { None };
         sql::scratch::remove_abandoned(SCRATCH_PREFIX, Duration::MAX);
         let scratch = Scratch::create(SCRATCH_PREFIX)?;
         let duckdb = DuckDb::new(program, &scratch, reservation.as_ref().map(|it| it.budget));
@@ -172,6 +179,10 @@ async fn answer(
     let query = Query::resolve(text, &existing);
     let topics = names::select(args.topic.iter().chain(&query.topics), &existing).map_err(Failure::Failed)?;
 
+    // `--newest` counts the bytes of whole lines.
+    if args.newest.is_none() && topics.len() == 1 {
+        reader.projection = Projection::of(&query);
+    }
     let tables = reader.read_tables(topics, args.newest).await?;
     for notice in tables.iter().flat_map(Table::notices) {
         say(format_args!("{notice}"));

@@ -12,6 +12,7 @@ use protocol::messages::ValueRecord;
 use sql::catalog::Catalog;
 use sql::decoding::Decoders;
 use sql::names::{self, Scope};
+use sql::projection::Projection;
 use sql::rows::{Header, Record, Rows};
 use sql::scratch::{self, Scratch, ScratchFile};
 use sql::window::{Window, excess_size};
@@ -22,7 +23,7 @@ use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::progress::{Work, waiting};
 use yeoul_tools::terminal::units::{counted, size};
 
-use crate::commands::current_values::{self, Tolerance};
+use crate::commands::current_values::{self, Room, Tolerance};
 
 /// The size of a write to a file.
 const WRITE_BYTES: usize = 1 << 20;
@@ -104,6 +105,8 @@ pub struct Reader<'a> {
     /// The topics that the user may describe, and whether each is internal.
     topics: BTreeMap<String, bool>,
     pub tolerance: Tolerance,
+    /// For the only table of a simple query.
+    pub projection: Option<Projection>,
     scratch: &'a Scratch,
     pub cluster_id: String,
     /// `None` if it does not answer.
@@ -129,7 +132,17 @@ impl<'a> Reader<'a> {
         let registry = registry.client(settings, &cluster)?;
         let source = Remote::new(&cluster);
         let tolerance = Tolerance::default();
-        Ok(Reader { source, registry, partition_bytes, topics, tolerance, scratch, cluster_id, catalog })
+        Ok(Reader {
+            source,
+            registry,
+            partition_bytes,
+            topics,
+            tolerance,
+            projection: None,
+            scratch,
+            cluster_id,
+            catalog,
+        })
     }
 
     /// Returns the names of all tables.
@@ -184,7 +197,8 @@ impl<'a> Reader<'a> {
         };
 
         let read = async {
-            let rows = self.empty_rows(topic, plan.scope).await?;
+            let mut rows = self.empty_rows(topic, plan.scope).await?;
+            rows.projection = self.projection.clone();
             let name = plan.name.clone();
             let mut table = Table {
                 name,
@@ -221,9 +235,10 @@ impl<'a> Reader<'a> {
             snapshot,
             Default::default(),
             self.tolerance,
+            Room::Disk,
             LARGE_VALUES,
         );
-        let (list, lacks) = read.await?;
+        let (mut list, lacks) = read.await?;
 
         let topic = &snapshot.topic;
         let keyless_notice = match list.keyless {
@@ -235,16 +250,18 @@ impl<'a> Reader<'a> {
             )),
         };
 
-        let total = list.rows.len() as u64;
+        let total = list.rows.records_left();
         let free_bytes = self.scratch.free_bytes()?;
         let mut decoders = Decoders::new(&self.registry, topic);
         let mut step = Step::new(table.rows, self.scratch.file()?);
-        for record in list.rows.into_iter().filter_map(|(_, answer)| answer.record) {
-            let ValueRecord { partition, offset, timestamp, key, value, headers, .. } = record;
+        while let Some((_, answer)) = list.rows.next_row().map_err(Failure::Failed)? {
+            let Some(ValueRecord { partition, offset, timestamp, key, value, headers, .. }) = answer.record else {
+                continue;
+            };
             let headers = headers.iter().map(|header| (&*header.key, header.value.as_deref()));
             let record = Record { partition, offset, timestamp, key: Some(&key[..]), value: value.as_deref(), headers };
             step.write(record, &mut decoders).await?;
-            check_space(step.bytes, step.rows.count as u64, total, free_bytes)?;
+            check_space(step.bytes, total - list.rows.records_left(), total, free_bytes)?;
         }
         step.flush()?;
         Ok(Table { rows: step.rows, bytes: step.bytes, files: vec![step.file], lacks, keyless_notice, ..table })
@@ -269,13 +286,20 @@ impl<'a> Reader<'a> {
         while let Some(offsets) = window.next_step() {
             reading.select(|all| window.part(all, offsets));
             let mut step = Step::new(table.rows.clone(), self.scratch.file()?);
+            let mut fetched = reading.next(&mut self.source).await;
             while step.bytes <= window.bytes_free()
-                && let Some(batches) = reading.next(&mut self.source).await.map_err(Failure::failed)?
+                && let Some(batches) = fetched.map_err(Failure::failed)?
             {
-                step.write_batches(&batches, &mut decoders, window.bytes_free()).await?;
-                progress.set(window.bytes() + step.bytes);
                 // With a limit, the number of offsets to read is unknown.
                 let done = if bytes_max.is_some() { total } else { total.saturating_sub(reading.offsets_left()) };
+
+                // The next response arrives while this one is converted.
+                let written;
+                let write = step.write_batches(&batches, &mut decoders, window.bytes_free());
+                (fetched, written) = futures::join!(reading.next(&mut self.source), write);
+                written?;
+
+                progress.set(window.bytes() + step.bytes);
                 check_space(progress.get(), done, total, free_bytes)?;
             }
             if step.bytes > window.bytes_free() {

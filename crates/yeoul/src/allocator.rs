@@ -1,0 +1,33 @@
+//! The allocator of the program. `docs/internals/decisions/libraries.md#the-allocator` has the reasons.
+
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::time::Duration;
+
+use sql::confinement::LIMITABLE_HEAP;
+
+const TRIM_INTERVAL: Duration = Duration::from_secs(5);
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Returns the freed memory to the system from time to time. An idle process would keep that of its last burst.
+pub async fn trim_regularly() {
+    loop {
+        tokio::time::sleep(TRIM_INTERVAL).await;
+        mimalloc::collect(true);
+    }
+}
+
+/// Replaces this process with the same command, unless it has started with [`LIMITABLE_HEAP`].
+pub fn restart_for_limit() -> io::Result<()> {
+    let (variable, value) = LIMITABLE_HEAP;
+    if std::env::var_os(variable).is_some_and(|current| current == value) {
+        return Ok(());
+    }
+
+    let mut words = std::env::args_os();
+    let name = words.next().unwrap_or_default();
+    Err(Command::new(host::os::running_program()?).arg0(name).args(words).env(variable, value).exec())
+}
