@@ -158,7 +158,8 @@ def test_a_query_that_names_few_columns_has_the_result_of_the_whole_table(shell,
     ]
     records = [{"key": str(n), "value": json.dumps(it), "headers": {"h": str(n)}} for n, it in enumerate(values)]
     shell.fill(topic, records, configs={"cleanup.policy": policy})
-    columns = ['"' + name + '"' for name in shell.types(topic)]
+    described = shell.rows(f"describe {topic}", notice="some values are not valid JSON objects")
+    columns = ['"' + row["column_name"] + '"' for row in described]
 
     for selected in [*columns, "count(*)", "home.city, len(tags)", "upper(item), _key"]:
         own, whole = (f"select {selected} from {table} order by all" for table in (topic, f"(from {topic})"))

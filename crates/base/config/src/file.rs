@@ -69,14 +69,14 @@ impl Decoder {
         let (result, _) = self.decoder.decode_to_string_without_replacement(chunk, &mut decoded, is_last);
 
         let rest = if self.after_return { decoded.strip_prefix('\n').unwrap_or(&decoded) } else { &decoded };
-        let mut text = rest.replace("\r\n", "\n").replace('\r', "\n");
+        let mut text = if rest.contains('\r') { rest.replace("\r\n", "\n").replace('\r', "\n") } else { rest.into() };
         if !decoded.is_empty() {
             self.after_return = decoded.ends_with('\r');
         }
 
         let nul = text.find('\0');
         text.truncate(nul.unwrap_or(text.len()));
-        self.line += text.matches('\n').count();
+        self.line += text.bytes().filter(|byte| *byte == b'\n').count();
         if result == DecoderResult::InputEmpty && nul.is_none() {
             return Ok(text);
         }

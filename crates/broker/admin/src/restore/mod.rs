@@ -56,6 +56,8 @@ use crate::units::size;
 
 /// Each copy holds up to about 50 MiB.
 const PARALLEL_COPIES: usize = 8;
+/// Most of these topics wait for their brokers, which load many logs almost as quickly as one.
+const PARALLEL_TOPICS: usize = 128;
 
 /// Why a restore has failed, in English.
 pub type Failure = crate::Failure<String>;
@@ -303,7 +305,7 @@ impl<'a> Restore<'a> {
             Err(failure) => self.note_problem(format!("topic `{}`: {failure}", topic.name)),
         };
         let (registry, others): (Vec<_>, Vec<_>) = self.source.topics().partition(|it| self.source.is_registry(it));
-        stream::iter(others).for_each_concurrent(PARALLEL_COPIES, restore).await;
+        stream::iter(others).for_each_concurrent(PARALLEL_TOPICS, restore).await;
 
         // A live source can have registered schemas during the copy.
         self.note_damage(self.schemas().await?.into_iter());

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use store::{Store, StoreError};
 use tier::Folder;
 use tier::schedule::scan_pause;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use super::Failure;
@@ -29,6 +30,8 @@ use super::space::{disks, loaded_bytes};
 use super::steps::listed;
 
 const POLL: Duration = Duration::from_millis(100);
+/// The topics that ask for their leaders at once.
+const POLLS_MAX: usize = 8;
 const PROGRESS_POLL: Duration = Duration::from_secs(1);
 /// Early producers can add a little to the partitions that are loaded.
 const PROGRESS_BYTES_MIN: u64 = 1 << 20;
@@ -99,6 +102,7 @@ pub(super) struct Target {
     pub(super) log_bytes: Cell<u64>,
     /// Each look lists all logs, so the waiting topics share it.
     next_look: Cell<Instant>,
+    polls: Semaphore,
 }
 
 /// Checks that a cluster can take a restore, and changes nothing.
@@ -112,7 +116,6 @@ pub(super) async fn describe(cluster: &Cluster) -> Result<RestoreTierResponse, F
     })
 }
 
-/// Repeats the request while its error is temporary.
 /// Sends a request until its error is no longer temporary.
 pub(super) async fn send(cluster: &Cluster, request: &RestoreTierRequest) -> Result<RestoreTierResponse, ClientError> {
     retry(cluster, async |cluster| {
@@ -171,6 +174,7 @@ impl Target {
             backup_id,
             log_bytes: Cell::new(0),
             next_look: Cell::new(Instant::now()),
+            polls: Semaphore::new(POLLS_MAX),
         })
     }
 
@@ -240,6 +244,7 @@ impl Target {
             topic.partitions().map(|(number, _)| (TopicPartition::new(topic.name.clone(), number), OffsetSpec::Latest))
         };
 
+        let _permit = self.polls.acquire().await;
         loop {
             let before = self.log_bytes.get();
             let readable = retry(&self.cluster, async |cluster| {
