@@ -3,16 +3,14 @@
 import statistics
 from dataclasses import dataclass
 
-from bench import peers
 from tests.harness.broker import KAFKA_VERSION
 
 KAFKA, YEOUL, MEMORY, BEFORE, MINIMAL = "apache-kafka", "yeoul", "yeoul from memory", "before", "minimal"
 FLUSHING = "flushing-kafka"
-# The columns of a table.
+# The columns of a table. Each other variant is a peer.
 NAMES = {
     KAFKA: f"Apache Kafka {KAFKA_VERSION}",
     FLUSHING: "Kafka with flush.messages=1",
-    **{name: name for name in peers.COMMANDS},
     BEFORE: "Yeoul before",
     YEOUL: "Yeoul",
     MINIMAL: "minimal server",
@@ -431,7 +429,7 @@ def samples_of(rows):
     samples = {variant: {} for variant in (*NAMES, MEMORY)}
     for variant, rounds in (pair for row in rows for pair in row.items()):
         for key, value in (pair for results in rounds for pair in results.items()):
-            samples[variant].setdefault(key, []).append(value)
+            samples.setdefault(variant, {}).setdefault(key, []).append(value)
     return samples
 
 
@@ -442,9 +440,19 @@ def medians_of(samples):
     }
 
 
+def peers_in(variants):
+    return [name for name in variants if name not in NAMES and name != MEMORY]
+
+
+def names_of(samples):
+    """Returns the title of each column, with the peers before Yeoul."""
+    return {name: NAMES.get(name, name) for name in (KAFKA, FLUSHING, *peers_in(samples), *NAMES)}
+
+
 def columns_of(figure, samples):
     """Returns {column: [value of each round]} for the variants that have this figure."""
-    variants = {name: name for name in NAMES} if figure.variant == YEOUL else {KAFKA: KAFKA, YEOUL: figure.variant}
+    all_variants = {name: name for name in names_of(samples)}
+    variants = all_variants if figure.variant == YEOUL else {KAFKA: KAFKA, YEOUL: figure.variant}
     columns = {
         column: samples[variant][figure.key] for column, variant in variants.items() if figure.key in samples[variant]
     }
@@ -464,7 +472,7 @@ def target(figure, columns):
     measured = statistics.median(columns[YEOUL]) if figure.absolute else ratio(columns, figure.base)
     is_missed = measured is not None and (measured < figure.reach if figure.more else measured > figure.reach)
     unit = f" {figure.unit}".rstrip() if figure.absolute else f"× {BASES[figure.base]}"
-    if figure.leads_peers and (ratios := [ratio(columns, peer) for peer in peers.COMMANDS if peer in columns]):
+    if figure.leads_peers and (ratios := [ratio(columns, peer) for peer in peers_in(columns)]):
         unit += ", and each peer"
         is_missed |= any(times is not None and times < 1 for times in ratios)
     return f"{'≥' if figure.more else '≤'} {round(figure.reach, 2):g}{unit}{': **missed**' if is_missed else ''}"
@@ -483,9 +491,9 @@ def cell(figure, values):
 def table(samples, selected=FIGURES):
     """Formats the result of samples_of() as a Markdown table, with a column for each measured variant."""
     found = [(figure, columns) for figure in selected if (columns := columns_of(figure, samples))]
-    names = [name for name in NAMES if any(name in columns for _, columns in found)]
+    names = {name: title for name, title in names_of(samples).items() if any(name in it for _, it in found)}
     bases = [name for name in names if name != YEOUL]
-    lines = [["figure", "unit", *map(NAMES.get, names), *(f"Yeoul / {BASES[base]}" for base in bases), "target"]]
+    lines = [["figure", "unit", *names.values(), *(f"Yeoul / {BASES.get(base, base)}" for base in bases), "target"]]
     lines.append(["---", "---", *["--:"] * (len(names) + len(bases)), "---"])
     for figure, columns in found:
         ratios = [None if figure.unit == YES_OR_NO else ratio(columns, base) for base in bases]

@@ -8,7 +8,7 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench import charts, figures
+from bench import charts, figures, peers
 from bench.figures import FLUSHING, KAFKA, MINIMAL, YEOUL
 
 FOLDER = Path(__file__).parent
@@ -26,6 +26,7 @@ class Plan:
 # A round of Apache Kafka takes several times as long, because a JVM has to start and warm up.
 THRICE = {KAFKA: 1, YEOUL: 3, MINIMAL: 3}
 ONCE = {KAFKA: 1, YEOUL: 1}
+ALL_THRICE = dict.fromkeys((KAFKA, *peers.COMMANDS, YEOUL), 3)
 # At this scale, a round has one fault for each role.
 ONE_FAULT = 0.2
 PLANS = {
@@ -35,6 +36,11 @@ PLANS = {
     "flushes": Plan(ONCE, "loads"),
     "late-readers": Plan(ONCE, "loads"),
     "backup": Plan(ONCE, "loads"),
+    "limit-fast": Plan(ALL_THRICE, "write-limit"),
+    "limit-slow": Plan(ALL_THRICE, "write-limit"),
+    "ceilings": Plan(ALL_THRICE, "write-limit"),
+    "idle-consumers": Plan(THRICE, "many-clients"),
+    "commits": Plan(THRICE, "many-clients"),
     "serial": Plan(THRICE, "one-record"),
     # Three JVMs on few cores would still compile during this short row.
     "cluster-serial": Plan(THRICE | {KAFKA: 0}, "one-record"),
@@ -115,7 +121,8 @@ def publish(folder, new_rows):
 def section(folder, name, rows):
     """Writes the chart of a section, and returns its Markdown."""
     samples = figures.samples_of(row["results"] for row in rows)
-    text = f"{figures.table(samples, FIGURES)}\n\n{conditions(rows)}"
+    parts = [figures.table(samples, FIGURES), figures.ceilings_table(figures.medians_of(samples)), conditions(rows)]
+    text = "\n\n".join(filter(None, parts))
     panels = [
         (PANELS[figure.key], figure, columns)
         for figure in FIGURES

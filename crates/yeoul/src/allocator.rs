@@ -1,5 +1,6 @@
 //! The allocator of the program. `docs/internals/decisions/libraries.md#the-allocator` has the reasons.
 
+use std::ffi::c_long;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -8,9 +9,16 @@ use std::time::Duration;
 use sql::confinement::LIMITABLE_HEAP;
 
 const TRIM_INTERVAL: Duration = Duration::from_secs(5);
+/// A larger block returns to the system when it is freed.
+const KEPT_BLOCK_KIB_MAX: c_long = 4096;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// By default, blocks of up to 32 MiB stay for seconds. Large requests could then exceed the broker's memory budget.
+pub fn return_large_blocks_at_once() {
+    mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_immediate_size, KEPT_BLOCK_KIB_MAX);
+}
 
 /// Returns the freed memory to the system from time to time. An idle process would keep that of its last burst.
 pub async fn trim_regularly() {

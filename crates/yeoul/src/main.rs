@@ -64,6 +64,7 @@ const EXAMPLES: &str = "\
   yeoul consume flights --from-beginning";
 
 fn main() -> ExitCode {
+    allocator::return_large_blocks_at_once();
     let arguments: Vec<OsString> = std::env::args_os().collect();
     // The program starts itself under these two names, for its child processes.
     if arguments.first().is_some_and(|name| name == sql::confinement::LAUNCHER) {
