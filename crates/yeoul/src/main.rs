@@ -1,7 +1,6 @@
 //! The `yeoul` program: the server and its own commands.
 //! The crate `yeoul_tools` has the commands that replace Kafka's tools.
 
-mod allocator;
 #[cfg(test)]
 mod command_conventions;
 mod command_line;
@@ -64,7 +63,6 @@ const EXAMPLES: &str = "\
   yeoul consume flights --from-beginning";
 
 fn main() -> ExitCode {
-    allocator::return_large_blocks_at_once();
     let arguments: Vec<OsString> = std::env::args_os().collect();
     // The program starts itself under these two names, for its child processes.
     if arguments.first().is_some_and(|name| name == sql::confinement::LAUNCHER) {
@@ -106,6 +104,10 @@ fn main() -> ExitCode {
 
     if let Err(reason) = command_line::check_verb(&line) {
         return Failure::Usage(reason).report(false);
+    }
+
+    if cli.command.is_server() {
+        commands::limit_arenas();
     }
 
     let loggers = match logging::start(&cli.log, cli.command.server_log()) {

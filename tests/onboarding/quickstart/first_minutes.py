@@ -8,6 +8,7 @@ import socket
 import subprocess
 import time
 from contextlib import suppress
+from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
@@ -386,6 +387,9 @@ def test_kafka_server_start_sh_daemon_and_kafka_server_stop_sh(tmp_path, request
     assert found, f"it said {done.stdout}{done.stderr}"
     assert lists_a_broker(broker.port), "it returned before the broker was ready"
     assert f":{broker.port}" in done.stdout, f"it printed no address: {done.stdout}"
+    assert b"MALLOC_ARENA_MAX=" in Path(f"/proc/{found[1]}/environ").read_bytes(), (
+        "the broker has not limited its arenas"
+    )
 
     log = (tmp_path / "logs" / "kafkaServer.out").read_text()
     assert log.count("JMX_PORT, KAFKA_OPTS") == 1, f"the variables are not in the log once: {log}"

@@ -35,7 +35,7 @@ COUNT_MIN, STEP = 4, 2 if NIGHTLY else 6
 # Each commit tests only one of this many arrays.
 STRIDE = 1 if NIGHTLY else 5
 # Freed memory must return to the system, or it would hide the growth for the next request.
-ALLOCATOR = ["MIMALLOC_PURGE_DELAY=0"]
+ALLOCATOR = ["MALLOC_MMAP_THRESHOLD_=131072", "MALLOC_TRIM_THRESHOLD_=131072"]
 TOPIC = GROUP = "large"
 PARTITIONS = 50
 LONG = "x" * 32_000

@@ -20,7 +20,7 @@ use registry::wire::SchemaId;
 use registry::{Role, Source};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use sql::confinement::{LIMITABLE_HEAP, isolate_thread, limit_process};
+use sql::confinement::{isolate_thread, limit_process};
 
 /// If this is its `argv[0]`, the program must call [`run_schema_child`].
 pub const SCHEMA_CHILD: &str = "yeoul-schemas";
@@ -117,7 +117,6 @@ impl Child {
             .arg0(SCHEMA_CHILD)
             .args([memory_bytes_max.to_string(), cpu_seconds_max.to_string()])
             .env_clear()
-            .envs([LIMITABLE_HEAP])
             .process_group(0)
             .stdin(OwnedFd::from(other_end))
             .stdout(Stdio::null())

@@ -35,6 +35,8 @@ use ::server::Loggers;
 use clap::Subcommand;
 use yeoul_tools::terminal::failure::Failure;
 
+pub use self::server::limit_arenas;
+
 /// Removes the permissions of other users from all new files.
 /// The umask still decides about the group, which containers often need.
 fn hide_new_files() {
@@ -107,6 +109,11 @@ pub enum Command {
 }
 
 impl Command {
+    /// Returns whether the command runs a server.
+    pub fn is_server(&self) -> bool {
+        matches!(self, Command::Server(_))
+    }
+
     /// Returns the stream for the log of a server, and `None` for other commands.
     #[expect(clippy::disallowed_methods, reason = "the server escapes the names in its log")]
     pub fn server_log(&self) -> Option<Box<dyn std::os::fd::AsFd>> {

@@ -11,9 +11,9 @@ from pathlib import Path
 from tests.harness.erasures import files_below
 
 UNITS = ["megabytes", "descriptors", "objects"]
-# By default, an allocator keeps some freed memory, which would hide a leak: a broker's large buffers, and the lake's arenas.
+# By default, glibc keeps about 10 MB of freed memory, which would hide a leak: a broker's large buffers, and the lake's arenas.
 # These settings return most of it. One broker runs without them, as it does for users, and has a wider limit.
-NODE_ALLOCATOR = "MIMALLOC_PURGE_DELAY=0"
+NODE_ALLOCATOR = "MALLOC_MMAP_THRESHOLD_=131072"
 LAKE_ALLOCATOR = {"MALLOC_ARENA_MAX": "1"}
 DEFAULT_NODE = 1
 # A segment can stay open until compaction merges it. The shop's schemas add segments until this log has doubled.

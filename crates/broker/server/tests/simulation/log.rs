@@ -38,12 +38,7 @@ impl io::Write for Lines {
     }
 }
 
-/// Returns the warnings and the errors that all nodes log during a part of a simulation.
-pub fn warnings_during(part: impl FnOnce()) -> Vec<String> {
-    lines_during("warn", part)
-}
-
-/// Returns the lines that a filter selects. It has the syntax of `RUST_LOG`.
+/// Returns the lines that all nodes log during a part of a simulation. `filter` has the syntax of `RUST_LOG`.
 pub fn lines_during(filter: &str, part: impl FnOnce()) -> Vec<String> {
     let (sender, lines) = channel();
     let filter = EnvFilter::new(filter);

@@ -33,9 +33,6 @@ pub use kernel::isolate_thread;
 
 /// If this is its `argv[0]`, the program must call [`launch`].
 pub const LAUNCHER: &str = "yeoul-sql-sandbox";
-/// The environment of a process that limits its own memory. Without it, the allocator maps a gigabyte before `main`,
-/// which the process could fill despite the limit.
-pub const LIMITABLE_HEAP: (&str, &str) = ("MIMALLOC_ARENA_EAGER_COMMIT", "0");
 /// The exit code of a launcher that has not started DuckDB. Its standard error has the reason.
 pub(crate) const REFUSED: u8 = 125;
 /// If this environment variable is `true`, DuckDB runs without Landlock and seccomp.
@@ -48,7 +45,7 @@ const NICENESS: i32 = 10;
 /// Returns the command that runs the script in a job's directory. The process gets no secrets from the environment.
 pub(crate) fn command(program: &Path, directory: &Path) -> io::Result<Command> {
     let mut command = Command::new(os::running_program()?);
-    command.arg0(LAUNCHER).arg(program).arg(directory).env_clear().envs([ONE_CORE, PLAIN_OUTPUT, LIMITABLE_HEAP]);
+    command.arg0(LAUNCHER).arg(program).arg(directory).env_clear().envs([ONE_CORE, PLAIN_OUTPUT]);
     if is_unconfined() {
         // A script can need `PATH` to find DuckDB.
         command.env(UNCONFINED, "true").envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
@@ -105,7 +102,7 @@ fn limit_resources() -> io::Result<()> {
 }
 
 /// Limits a new child of the broker, and closes its inherited files.
-/// It becomes the first victim if the machine lacks memory. It must have started with [`LIMITABLE_HEAP`].
+/// It becomes the first victim if the machine lacks memory.
 ///
 /// On Linux, it fails without `/proc`.
 pub fn limit_process(data_bytes_max: u64, cpu_seconds_max: u64) -> io::Result<()> {
@@ -122,7 +119,6 @@ pub fn limit_process(data_bytes_max: u64, cpu_seconds_max: u64) -> io::Result<()
 /// Makes the allocations of this process fail once it has grown by `bytes`. A child can raise that limit again.
 ///
 /// The limit is relative, because the kernel also counts the unused stacks of threads. It does nothing without `/proc`.
-/// The process must have started with [`LIMITABLE_HEAP`].
 pub fn limit_growth(bytes: u64) -> io::Result<()> {
     let Some(mapped_bytes) = os::read_proc("self/status").as_deref().and_then(data_bytes) else { return Ok(()) };
 

@@ -1,5 +1,6 @@
 //! `yeoul server`: runs a broker, with or without a properties file.
 
+mod arenas;
 mod background;
 pub mod container;
 pub mod default_tier;
@@ -31,6 +32,7 @@ use yeoul_tools::scripts::is_called_as_script;
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::json_log::is_json;
 
+pub use self::arenas::limit_arenas;
 pub use self::format::format_standalone;
 use super::health::HealthSocket;
 use super::running_brokers::running_brokers;
@@ -202,7 +204,6 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     server::check_stored_protections(&config, &*host.disk).map_err(|error| error.to_string())?;
 
     let runtime = tokio::runtime::Runtime::new().map_err(|error| format!("cannot start threads: {error}"))?;
-    runtime.spawn(crate::allocator::trim_regularly());
     let served = runtime.block_on(async {
         let mut signals = StopSignals::listen().map_err(|error| error.to_string())?;
         if args.temporary {

@@ -44,15 +44,14 @@ pub struct Reservation {
     _lock: File,
 }
 
-/// Whether this process shares the memory limit of a container with a broker.
-pub fn is_beside_broker() -> bool {
-    container::is_inside() && host::has_memory_limit() && !running_brokers().is_empty()
-}
-
-/// Limits this process, which runs [beside a broker](is_beside_broker).
+/// Limits this process if it shares the memory limit of a container with a broker. Otherwise it returns `None`.
 ///
 /// Call it after the runtime has started its threads. It fails while another command has the reservation.
-pub fn reserve() -> Result<Reservation, Failure> {
+pub fn reserve() -> Result<Option<Reservation>, Failure> {
+    if !container::is_inside() || !host::has_memory_limit() || running_brokers().is_empty() {
+        return Ok(None);
+    }
+
     // All commands of a container have the same first process, whatever their user and their $TMPDIR.
     let lock = lock(File::open(os::proc_path("1")?)?)?;
     // DuckDB inherits the lock, because it can outlive this process.
@@ -65,7 +64,7 @@ pub fn reserve() -> Result<Reservation, Failure> {
         size(budget.reader_bytes),
         size(budget.duckdb_bytes)
     ));
-    Ok(Reservation { budget, _lock: lock })
+    Ok(Some(Reservation { budget, _lock: lock }))
 }
 
 fn lock(file: File) -> Result<File, Failure> {

@@ -103,12 +103,6 @@ impl SqlArgs {
 
 /// Runs the command.
 pub fn run(args: &SqlArgs) -> Result<(), Failure> {
-    // The restart must precede the read of standard input.
-    let is_beside_broker = memory::is_beside_broker();
-    if is_beside_broker {
-        crate::allocator::restart_for_limit()?;
-    }
-
     let program = duckdb::find(args.duckdb.as_deref(), "yeoul sql")?;
     let text = args.query_text()?;
     args.output.check(text.as_deref(), stdout().is_terminal()).map_err(Failure::Usage)?;
@@ -117,7 +111,7 @@ pub fn run(args: &SqlArgs) -> Result<(), Failure> {
     host::raise_open_files();
     block_on(async {
         let mut interrupt = Interrupt::listen()?;
-        let reservation = if is_beside_broker { Some(memory::reserve()?) } else { None };
+        let reservation = memory::reserve()?;
         sql::scratch::remove_abandoned(SCRATCH_PREFIX, Duration::MAX);
         let scratch = Scratch::create(SCRATCH_PREFIX)?;
         let duckdb = DuckDb::new(program, &scratch, reservation.as_ref().map(|it| it.budget));

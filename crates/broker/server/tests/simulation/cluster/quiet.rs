@@ -9,7 +9,7 @@ use super::faults::Fault;
 use super::features::Feature;
 use super::layout::Layout;
 use super::{Cluster, simulate_faults};
-use crate::log::warnings_during;
+use crate::log::lines_during;
 
 /// The simulation usually has such short limits that a busy broker exceeds them. None of these is above its default.
 const SETTINGS: &[(&str, &str)] = &[
@@ -53,11 +53,20 @@ impl Cluster<'_> {
         let absence = Duration::from_secs(5);
         self.begin(fault, leader, absence);
         self.run_for(absence + SETTLING);
+
+        // Otherwise the next event could take a second copy away, and its warning would be true.
+        self.with_client(async |client| {
+            for topic in client.clients.checked_topics() {
+                client.retry(async |client| client.full_isr(client.clients.any_broker(), topic).await).await;
+            }
+        });
     }
 }
 
 fn expect_only(true_warnings: &[&str], event: impl FnOnce()) {
-    let mut lines = warnings_during(event);
+    let mut lines = lines_during("info", event);
+    print!("{}", lines.concat());
+    lines.retain(|line| !line.contains(" INFO "));
     lines.retain(|line| !true_warnings.iter().any(|warning| line.contains(warning)));
     assert!(lines.is_empty(), "a healthy cluster logs:\n{}", lines.concat());
 }
