@@ -5,10 +5,12 @@ and a file with Kafka's settings for both. The command's own process must be the
 """
 
 import os
+import struct
 import sys
 from typing import Any
 
-from tests.harness.broker import Broker
+from tests.harness.broker import Broker, ask, frame
+from tests.harness.checks import check
 from tests.harness.logs import spawn_logged
 
 
@@ -38,6 +40,15 @@ class Peer(Broker):
         variables = {"PORT": str(self.port), "DATA": str(self.data), "PROPERTIES": self.write_properties()}
         command = ["sh", "-c", f"exec {COMMANDS[self.kind]}"]
         self.process = spawn_logged(command, self.log, env=os.environ | variables)
+
+    def answers(self) -> bool:
+        """Asks with version 4 of Metadata, because some brokers serve no older one."""
+        check(self.process.poll() is None, f"{self.kind} has exited: {self.last_words()}")
+        try:
+            _throttle_ms, broker_count = struct.unpack_from(">ii", ask(self.port, frame(3, 4, bytes(5))))
+        except OSError, struct.error:
+            return False
+        return bool(broker_count)
 
     def check_clean_exit(self) -> None:
         """Brokers differ in their exit codes after a signal."""
