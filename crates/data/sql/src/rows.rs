@@ -418,7 +418,8 @@ fn write_fields(object: &str, lines: &mut Vec<u8>) {
     write_without_breaks(fields, lines);
 }
 
-/// A value with a schema keeps all its fields, because a later schema can rename them.
+/// Writes the fields of plain JSON that the query can name.
+/// A value with a schema never comes here, because a later schema can rename its fields.
 fn write_needed_fields(document: &Document, projection: &mut Projection, lines: &mut Vec<u8>) {
     let mut separator = &b"\t,"[..];
     for (position, index) in document.members(0).enumerate() {

@@ -111,7 +111,8 @@ struct IndexedTopic {
     settings: Mutex<Option<ResolvedSettings>>,
 }
 
-/// The effective settings of a topic, and their sources.
+/// The effective settings of a topic, and their sources. A weak reference keeps no old metadata alive, but prevents
+/// newer metadata from getting the same address.
 struct ResolvedSettings {
     metadata: Weak<CommittedImage>,
     broker: Weak<BrokerConfig>,

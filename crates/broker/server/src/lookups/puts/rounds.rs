@@ -1,4 +1,4 @@
-//! The leader's rounds. One decides at a time for each topic, so it knows each earlier put.
+//! The leader's rounds. The rounds of a topic decide in turn, so each knows all earlier puts.
 //!
 //! 1. Take the waiting puts. A due expiry also starts a round.
 //! 2. Confirm the metadata and the leadership.
