@@ -28,6 +28,7 @@ pub fn create_topics(context: &mut Context<'_>, request: &CreateTopicsRequest) -
     match decide(context, request) {
         Ok((records, topics)) => {
             let records = puts::with_feature(context, records);
+            let records = views::with_feature(context.image, records);
             let records = if request.validate_only { Vec::new() } else { tiers::with_feature(context, records) };
             Decision { records, reply: CreateTopicsResponse { topics, ..Default::default() } }
         }
@@ -100,7 +101,7 @@ fn create_topic(
     let tier = tiers::first_record(context, &topic.name, &overrides)?;
     let mut partitions = partitions(context, topic)?;
     puts::check_new(context, &overrides, partitions.len())?;
-    views::check_new(&overrides, partitions.len())?;
+    views::check_new(context, &overrides, partitions.len())?;
     set_initial_elrs(context.image, &mut partitions, initial_min_insync_replicas(context, &overrides));
 
     let topic_id = context.random_uuid();

@@ -195,7 +195,7 @@ fn create(
     let settings: Overrides = settings.map(|it| (it.name.clone(), it.value.clone())).collect();
     validate_topic_configs(context.config, &settings).map_err(|why| ApiError::new(ErrorCode::InvalidConfig, why))?;
     puts::check_new(context, &settings, request.partitions.len())?;
-    views::check_new(&settings, request.partitions.len())?;
+    views::check_new(context, &settings, request.partitions.len())?;
     let tier = tiers::first_record(context, name, &settings)?;
     if tier.is_none() && request.partitions.iter().any(|it| it.pointer.start < it.pointer.end) {
         return invalid("A topic with records needs `yeoul.backup.enable=true` or `remote.storage.enable=true`.");
@@ -219,6 +219,7 @@ fn create(
         }
     }
     let records = puts::with_feature(context, records);
+    let records = views::with_feature(context.image, records);
     Ok(tiers::with_feature(context, records))
 }
 

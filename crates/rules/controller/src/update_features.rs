@@ -7,7 +7,7 @@ use config::BrokerConfig;
 use config::keys::broker::MIN_INSYNC_REPLICAS;
 use metadata::{
     ConfigResource, ELIGIBLE_LEADER_REPLICAS, Image, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, PUT_VERSION,
-    RECORD_FEATURES, TIER_VERSION, readable_features,
+    RECORD_FEATURES, TIER_VERSION, VIEW_VERSION, readable_features,
 };
 use protocol::messages::update_features_response::UpdatableFeatureResult;
 use protocol::messages::{
@@ -16,7 +16,7 @@ use protocol::messages::{
 use protocol::{ApiError, ErrorCode, ledger};
 
 use crate::bootstrap::min_insync_replicas_of_the_file;
-use crate::{Context, Decision, erasures, puts, tiers};
+use crate::{Context, Decision, erasures, puts, tiers, views};
 
 /// From this version on, the response does not contain the features.
 const WITHOUT_RESULTS_SINCE: i16 = 2;
@@ -218,6 +218,7 @@ fn change_own_feature(
     let (first_use, obstacle) = match update.feature {
         TIER_VERSION => ("tiered topic", tiers::obstacle_to_lowering(context.image, is_unsafe)),
         PUT_VERSION => ("topic with puts", puts::obstacle_to_lowering(context.image)),
+        VIEW_VERSION => ("view", views::obstacle_to_lowering(context.image)),
         _ => ("erasure", erasures::obstacle_to_lowering(context.image, is_unsafe)),
     };
     if update.level > current {

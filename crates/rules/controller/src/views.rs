@@ -1,27 +1,57 @@
-//! The topics with `yeoul.view.query`, and the topics on which they depend. `config` checks their other settings.
+//! The topics with `yeoul.view.query`, their feature, and the topics on which they depend. `config` checks their other
+//! settings.
 //!
 //! A view counts for an input only after it has [registered as its copy](crate::register_copy), which needs Read there.
 //! So its settings alone hold nothing back, and the registration ends with its topic.
 
 use std::collections::BTreeSet;
 
-use config::keys::topic::YEOUL_VIEW_INPUTS;
+use config::keys::topic::{YEOUL_VIEW_INPUTS, YEOUL_VIEW_QUERY};
 use config::{Overrides, is_view};
-use metadata::Image;
-use protocol::messages::{ErasurePlace, ErasureView};
+use metadata::{Image, ResourceType, VIEW_VERSION};
+use protocol::messages::{ErasurePlace, ErasureView, FeatureLevelRecord, MetadataRecord};
 use protocol::{ApiError, ErrorCode};
 
-use crate::copies;
+use crate::update_features::obstacle_to_raising;
+use crate::{Context, copies};
 
 /// The limit for the views that read one topic, because each of its erasures lists them.
 const READERS_MAX: usize = 100;
 
-/// Checks a topic that a creation or a restore adds. With more partitions, tombstones could not expire.
-pub(crate) fn check_new(settings: &Overrides, partition_count: usize) -> Result<(), ApiError> {
-    if is_view(settings) && partition_count != 1 {
+/// Checks a topic that a creation or a restore adds.
+pub(crate) fn check_new(context: &Context<'_>, settings: &Overrides, partition_count: usize) -> Result<(), ApiError> {
+    if !is_view(settings) {
+        return Ok(());
+    }
+    // With more partitions, tombstones could not expire.
+    if partition_count != 1 {
         return Err(ApiError::new(ErrorCode::InvalidConfig, "A view needs exactly one partition."));
     }
-    Ok(())
+    if context.image.features.level(VIEW_VERSION) > 0 {
+        return Ok(());
+    }
+
+    // Such a node would answer from old rows, and complete an erasure without the views.
+    let obstacle = obstacle_to_raising(context.image, context.config, VIEW_VERSION, "serve views");
+    obstacle.map_or(Ok(()), |message| Err(ApiError::new(ErrorCode::InvalidConfig, message)))
+}
+
+/// Raises the feature before the records of the first view. Call [`check_new`] first.
+pub(crate) fn with_feature(image: &Image, mut records: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
+    let adds_view = |record: &MetadataRecord| {
+        matches!(record, MetadataRecord::Config(it)
+            if it.name == YEOUL_VIEW_QUERY.name && it.value.as_ref().is_some_and(|query| !query.trim().is_empty()))
+    };
+    if image.features.level(VIEW_VERSION) == 0 && records.iter().any(adds_view) {
+        records.insert(0, FeatureLevelRecord { name: VIEW_VERSION.to_owned(), feature_level: 1 }.into());
+    }
+    records
+}
+
+/// Returns why the feature must stay.
+pub(crate) fn obstacle_to_lowering(image: &Image) -> Option<String> {
+    let name = &image.configs.of_type(ResourceType::TOPIC).find(|it| image.configs.is_view(&it.name))?.name;
+    Some(format!("Topic {name} is a view. Delete it with `yeoul views delete {name} --bootstrap-server BROKER`."))
 }
 
 /// Checks a change of a topic's own settings.

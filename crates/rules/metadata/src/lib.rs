@@ -40,8 +40,8 @@ pub use loader::Loader;
 pub use security::{ClientQuotas, QuotaEntity, ScramId, Security, TokenUsage, token_bytes};
 pub use supported::{
     CLEAN_SINCE, ERASURE_VERSION, IGNORES_CASE, KRAFT_VERSION, PUT_VERSION, RECORD_FEATURES, RESTORE_POINTS,
-    TAKEOVER_VERSION, TIER_STORE, TIER_VERSION, WITNESS_VERSION, ZONES_LEVEL, bootstrap_features, check_readable,
-    default_levels, marks_witness, needed_metadata_version, readable_features, registered_features,
+    TAKEOVER_VERSION, TIER_STORE, TIER_VERSION, VIEW_VERSION, WITNESS_VERSION, ZONES_LEVEL, bootstrap_features,
+    check_readable, default_levels, marks_witness, needed_metadata_version, readable_features, registered_features,
 };
 pub use tiers::Tiers;
 pub use topics::{LeaderRecovery, Partition, Topic, Topics};

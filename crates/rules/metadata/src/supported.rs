@@ -68,6 +68,8 @@ pub const TIER_VERSION: &str = "yeoul.tier.version";
 /// Level 1 from the first topic with puts, and level 2 for their [ledger](protocol::ledger), until an operator
 /// lowers it.
 pub const PUT_VERSION: &str = "yeoul.put.version";
+/// Level 1 from the first view until an operator lowers it.
+pub const VIEW_VERSION: &str = "yeoul.view.version";
 /// A broker registers this feature if it has a store for tiered topics. Its level stays 0.
 pub const TIER_STORE: &str = "yeoul.tier.store";
 /// A broker registers this feature if it answers the rounds for restore points. Its level stays 0.
@@ -79,7 +81,7 @@ pub const IGNORES_CASE: &str = "yeoul.ignores.case";
 /// Its level stays 0.
 pub const CLEAN_SINCE: &str = "yeoul.clean.since.";
 /// The features with metadata records that Apache Kafka cannot read, or would not obey.
-pub const RECORD_FEATURES: [&str; 3] = [ERASURE_VERSION, TIER_VERSION, PUT_VERSION];
+pub const RECORD_FEATURES: [&str; 4] = [ERASURE_VERSION, TIER_VERSION, PUT_VERSION, VIEW_VERSION];
 
 /// Adds Yeoul's own features to [`readable_features`]. Only the controller raises their levels. A witness needs level 1
 /// of its feature, and the controller recognizes it by that.
@@ -90,6 +92,7 @@ pub fn registered_features(is_witness: bool) -> impl Iterator<Item = (&'static s
         (ERASURE_VERSION, 0, 1),
         (TIER_VERSION, 0, 2),
         (PUT_VERSION, 0, protocol::ledger::LEVEL),
+        (VIEW_VERSION, 0, 1),
     ])
 }
 

@@ -17,3 +17,4 @@ mod support;
 mod tiers;
 mod tokens_and_quotas;
 mod update_features;
+mod views;

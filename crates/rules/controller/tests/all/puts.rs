@@ -19,7 +19,7 @@ const MAX_LAG: &str = "max.compaction.lag.ms";
 const LOWEST_LAG: &str = "yeoul.compaction.lag.lowest.ms";
 const SETTINGS: [(&str, &str); 3] = [("cleanup.policy", "compact"), ("yeoul.get.enable", "true"), (ENABLE, "true")];
 
-fn node(broker_id: i32, features: &[&str]) -> MetadataRecord {
+pub fn node(broker_id: i32, features: &[&str]) -> MetadataRecord {
     let feature = |name: &&str| BrokerFeature { name: (*name).into(), max_supported_version: 2, ..Default::default() };
     let features = features.iter().map(feature).collect();
     RegisterBrokerRecord { broker_id, broker_epoch: 10, fenced: false, features, ..Default::default() }.into()
@@ -36,7 +36,7 @@ fn level(cluster: &TestCluster) -> i16 {
 }
 
 /// Returns the error message.
-fn create(cluster: &mut TestCluster, num_partitions: i32, settings: &[(&str, &str)]) -> String {
+pub fn create(cluster: &mut TestCluster, num_partitions: i32, settings: &[(&str, &str)]) -> String {
     let config = |&(name, value): &(&str, &str)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) };
     let configs = settings.iter().map(config).collect();
     let topic =
@@ -61,10 +61,15 @@ fn lags(cluster: &TestCluster) -> [Option<i64>; 3] {
     [MIN_LAG, MAX_LAG, LOWEST_LAG].map(|name| cluster.image().configs.get(&resource, name)?.parse().ok())
 }
 
-fn lowers(cluster: &mut TestCluster) -> bool {
-    let update = FeatureUpdateKey { feature: PUT_VERSION.into(), upgrade_type: 3, ..Default::default() };
+/// Returns the error message.
+pub fn try_to_disable(cluster: &mut TestCluster, feature: &str) -> String {
+    let update = FeatureUpdateKey { feature: feature.into(), upgrade_type: 3, ..Default::default() };
     let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
-    cluster.run(|context| update_features(context, &request, 1, 0)).error_code == 0
+    cluster.run(|context| update_features(context, &request, 1, 0)).error_message.unwrap_or_default()
+}
+
+fn lowers(cluster: &mut TestCluster) -> bool {
+    try_to_disable(cluster, PUT_VERSION).is_empty()
 }
 
 #[test]

@@ -355,6 +355,14 @@ fn the_way_back_ends_the_puts_and_disables_their_feature() {
 }
 
 #[test]
+fn the_way_back_deletes_the_views_and_disables_their_feature() {
+    let mut facts = cluster("yeoul.journal.bytes.max=4194304", "");
+    facts.features.insert("yeoul.view.version".to_owned(), 1);
+
+    assert_finds(&facts, Program::ApacheKafka, Severity::Blocker, &["disable --feature yeoul.view.version"]);
+}
+
+#[test]
 fn only_a_whole_batch_is_judged() {
     let mut builder = BatchBuilder::new(0, Compression::None);
     builder.push(0, None, Some(b"value"), &[]);

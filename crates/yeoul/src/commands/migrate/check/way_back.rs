@@ -4,7 +4,9 @@ use config::keys::broker::*;
 use config::keys::group::YEOUL_GROUP_OWNER;
 use config::keys::topic::{YEOUL_GROWTH_COMPACTED_MS, YEOUL_GROWTH_STEPS, YEOUL_PUT_ENABLE};
 use config::{Overrides, Properties};
-use metadata::{ERASURE_VERSION, METADATA_VERSION, PUT_VERSION, TAKEOVER_VERSION, TIER_VERSION, WITNESS_VERSION};
+use metadata::{
+    ERASURE_VERSION, METADATA_VERSION, PUT_VERSION, TAKEOVER_VERSION, TIER_VERSION, VIEW_VERSION, WITNESS_VERSION,
+};
 
 use super::facts::{Facts, Program};
 use super::features::release;
@@ -33,25 +35,25 @@ const OWN_FEATURES: [(&str, &str, &str); 3] = [
         "first bring the other machine back: see docs/how-to/operate/two-brokers.md#continue-on-one-of-two-machines",
     ),
 ];
+/// Further such features, which the operator disables with a command. Each has its problem, and the step before that.
+const DISABLED_FEATURES: [(&str, &str, &str); 3] = [
+    (
+        ERASURE_VERSION,
+        "Apache Kafka cannot read the erasures in the metadata",
+        "wait until all erasures are complete, and save their receipts",
+    ),
+    (PUT_VERSION, "Apache Kafka cannot serve puts", "end the puts of all topics"),
+    (VIEW_VERSION, "Apache Kafka cannot serve views", "delete each view with `yeoul views delete`"),
+];
 
 pub fn judge(facts: &Facts, findings: &mut Findings) {
     for (_, problem, remedy) in OWN_FEATURES.iter().filter(|(name, ..)| facts.features.contains_key(*name)) {
         findings.block(Area::Features, "the cluster", problem, remedy);
     }
-    if facts.features.contains_key(ERASURE_VERSION) {
-        let remedy = format!(
-            "wait until all erasures are complete, and save their receipts. While all nodes run, run \
-             `yeoul features {} disable --feature {ERASURE_VERSION}`",
-            facts.connection_flags
-        );
-        findings.block(Area::Features, "the cluster", "Apache Kafka cannot read the erasures in the metadata", &remedy);
-    }
-    if facts.features.contains_key(PUT_VERSION) {
-        let remedy = format!(
-            "end the puts of all topics. While all nodes run, run `yeoul features {} disable --feature {PUT_VERSION}`",
-            facts.connection_flags
-        );
-        findings.block(Area::Features, "the cluster", "Apache Kafka cannot serve puts", &remedy);
+    for (name, problem, first) in DISABLED_FEATURES.iter().filter(|(name, ..)| facts.features.contains_key(*name)) {
+        let flags = &facts.connection_flags;
+        let remedy = format!("{first}. While all nodes run, run `yeoul features {flags} disable --feature {name}`");
+        findings.block(Area::Features, "the cluster", problem, &remedy);
     }
     if let Some(release) = facts.features.get(METADATA_VERSION).and_then(|level| release(*level)) {
         let problem = format!("`{METADATA_VERSION}` needs Apache Kafka {release} or newer");
