@@ -20,6 +20,7 @@ from tests.harness.batch import batch, produce_body, record, varint
 from tests.harness.broker import Broker, ask, default_kind, frame, lists_a_broker, receive
 from tests.harness.checks import wait_until
 from tests.harness.clusters import error_of
+from tests.harness.slow_disk import slow_disk
 from tests.harness.small_machines import MEMORY_MB, Small
 from tests.harness.wire import Connection
 from tests.stress.hostile.connections import (
@@ -324,6 +325,26 @@ def test_256_mb_12_regular_expressions_of_32_kb(small):
 
     check_alive(small)
     assert_peak_fits(small)
+
+
+@pytest.mark.nightly
+@pytest.mark.yeoul_only
+def test_256_mb_a_small_request_that_the_topic_stores_uncompressed():
+    """Each batch has 1 KB, and needs 900 KB in the log. The broker decompresses faster than the disk writes."""
+    partitions = 500
+    configs = [{"name": "compression.type", "value": "uncompressed"}]
+    new = {"name": TOPIC, "num_partitions": partitions, "replication_factor": 1, "configs": configs}
+    records = batch(gzip.compress(record(bytes(900_000))), attributes=1)
+    topic = {"name": TOPIC, "partition_data": [{"index": it, "records": records} for it in range(partitions)]}
+
+    with slow_disk("100MB") as home, Small(home) as broker, closing(Connection(broker.port, seconds=120)) as connection:
+        connection.send("CreateTopics", 7, {"topics": [new], "timeout_ms": 60_000})
+        assert error_of(connection.receive()["topics"][0]) == "NONE"
+        connection.send("Produce", 9, {"acks": -1, "timeout_ms": 120_000, "topic_data": [topic]})
+        (answer,) = connection.receive()["responses"]
+
+        assert {error_of(partition) for partition in answer["partition_responses"]} == {"NONE"}
+        assert_peak_fits(broker)
 
 
 @pytest.mark.nightly

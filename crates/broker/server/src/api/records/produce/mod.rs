@@ -41,7 +41,7 @@ use protocol::{ErrorCode, Message, Reader, Uuid};
 use storage::{AppendError, AppendInfo, AppendResult, LogDir, Origin, PendingAppend};
 use tokio::time::Instant;
 
-use self::decompression::{Decompression, needs_codec};
+use self::decompression::{Decompression, may_grow, needs_codec};
 use self::rules::{ACKS_ALL, Rules};
 use self::validation::CatchUp;
 use crate::Broker;
@@ -204,6 +204,11 @@ impl Pass<'_> {
         let has_room = !log_dir.journal().is_busy();
         self.log_dirs.push((Arc::clone(log_dir), has_room));
         has_room
+    }
+
+    /// Lets the next batch ask its journal again. A refusal stays, which keeps the order of a partition's batches.
+    fn forget_room(&mut self) {
+        self.log_dirs.retain(|(_, has_room)| !has_room);
     }
 }
 
@@ -420,6 +425,11 @@ fn append(Pending { partition, records, origin }: Pending, index: i32, pass: &mu
     let header = BatchHeader::parse(&records).ok();
     if needs_codec(header.as_ref(), &partition.log) && !pass.decompression.try_acquire(broker) {
         return BatchState::Waiting(Pending { partition, records, origin });
+    }
+
+    // A journal has promised room only for the bytes of the request.
+    if may_grow(header.as_ref(), &partition.log) {
+        pass.forget_room();
     }
 
     let appended = match validation::append(broker, pass.hold_pass, &partition, records, info) {
