@@ -528,3 +528,31 @@ def test_watches_survive_a_failover_and_continue_on_another_broker(tmp_path):
                 assert moved.next() == ("reset", [("ink", "2"), ("pen", "1")])
             with Stream(cluster[2], "stock", last_id=far.id) as moved:
                 assert moved.next() == ("change", [])
+
+
+@pytest.mark.nightly
+def test_a_watch_lists_again_if_the_leader_fails_during_its_list(tmp_path):
+    cluster = Cluster(tmp_path)
+    add_console(cluster[1])
+    with cluster:
+        wait_for_console(cluster[1])
+        stock = Stock(cluster, "stock", replicas=[1, 2, 3])
+        stock.decide(delivery(pen=1))
+        for number in range(400):
+            stock.decide([{"key": f"note/{number}", "value": "x" * 60_000}])
+
+        def quota(*change):
+            words = ("--alter", "--entity-type", "clients", "--entity-default", *change)
+            yeoul("configs", "--bootstrap-server", cluster[2].bootstrap, *words)
+
+        def sent_bytes():
+            lines = Browser(cluster[1]).get("/metrics").body.decode().splitlines()
+            return sum(float(line.split()[-1]) for line in lines if 'bytesout_total{topic="stock"' in line)
+
+        quota("--add-config", "consumer_byte_rate=500000")
+        with Command(cluster, "stock", "--prefix", "pen") as command:
+            cluster.until(sent_bytes, "the list has begun")
+            cluster[1].kill()
+            quota("--delete-config", "consumer_byte_rate")
+
+            assert command.next() == ("reset", [("pen", "1")])

@@ -160,7 +160,7 @@ impl<W: Watcher> Watch<W> {
 
     async fn all(&mut self, following: &mut Following) -> Result<Vec<(Bytes, ValueRecord)>, Stop<W::Error>> {
         self.read_settings().await.map_err(Stop::Failed)?;
-        let list = self.watcher.list(as_prefix(&self.keys.selection)).await.map_err(Stop::Failed)?;
+        let list = self.list().await?;
         self.as_of_ms = list.progress.and_then(|progress| progress.as_of_ms);
 
         self.versions.clear();
@@ -176,8 +176,7 @@ impl<W: Watcher> Watch<W> {
             }
         }
 
-        let end = Snapshot::take(self.watcher.source(), &self.topic, None).await;
-        let end = end.map_err(|error| Stop::Failed(self.watcher.unread(error)))?;
+        let end = self.snapshot().await?;
         while !following.has_fetched(&end) {
             self.fetch(following).await?;
             while let Some(batches) = following.take_change() {
@@ -189,6 +188,24 @@ impl<W: Watcher> Watch<W> {
         values.retain(|_, record| record.value.is_some() && !expired.contains(&record.timestamp));
         self.oldest_ms = oldest_ms(values.values());
         Ok(values.into_iter().collect())
+    }
+
+    /// A list fails if a leader changes or the topic grows, but the next one can succeed.
+    async fn list(&mut self) -> Result<ValueList, Stop<W::Error>> {
+        let before = self.snapshot().await?.leaders.partitions;
+        let error = match self.watcher.list(as_prefix(&self.keys.selection)).await {
+            Ok(list) => return Ok(list),
+            Err(error) => error,
+        };
+        match self.snapshot().await {
+            Ok(after) if after.leaders.partitions != before => Err(Stop::Reset),
+            _ => Err(Stop::Failed(error)),
+        }
+    }
+
+    async fn snapshot(&mut self) -> Result<Snapshot, Stop<W::Error>> {
+        let snapshot = Snapshot::take(self.watcher.source(), &self.topic, None).await;
+        snapshot.map_err(|error| Stop::Failed(self.watcher.unread(error)))
     }
 
     async fn change(&mut self, following: &mut Following) -> Result<Vec<(Bytes, ValueRecord)>, Stop<W::Error>> {
