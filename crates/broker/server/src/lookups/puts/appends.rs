@@ -164,14 +164,14 @@ impl Round<'_> {
         Ok(appended.base_offset)
     }
 
-    /// Waits as a producer with acks=all does.
-    pub(super) async fn commit(self) -> Result<(), ErrorCode> {
+    /// Waits as a producer with acks=all does. The time counts from the appends, so stalled rounds fail together.
+    pub(super) async fn commit(self, appended_at: Instant) -> Result<(), ErrorCode> {
         if self.appends.is_empty() {
             return Ok(());
         }
 
         // The leader's own flush comes first. With a single replica, `committed` waits for nothing.
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = appended_at + PATIENCE;
         let flush = timeout_at(deadline, self.partition.acknowledgements.wait(self.appends)).await;
         if flush.or(Err(ErrorCode::RequestTimedOut))? != Ok(true) {
             return Err(ErrorCode::KafkaStorageError);

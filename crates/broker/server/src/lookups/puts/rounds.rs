@@ -123,8 +123,8 @@ impl<'a> Decider<'a> {
                 tokio::select! {
                     biased;
                     count = arrivals.recv_many(&mut self.waiters, PUTS_MAX) => if count == 0 { return },
-                    // All rounds have their answers. An idle topic must not keep their values.
-                    _ = places.acquire_many(ROUNDS_MAX - 1), if !self.uncommitted.is_empty() => {
+                    // An idle topic must not keep the values of its rounds.
+                    () = await_answers(places, Some(&place)), if !self.uncommitted.is_empty() => {
                         self.uncommitted.clear();
                         continue;
                     }
@@ -141,7 +141,7 @@ impl<'a> Decider<'a> {
                 }
             }
             if let Err(_) | Ok(NextRound::AfterCommits) = outcome {
-                drop(places.acquire_many(ROUNDS_MAX).await);
+                await_answers(places, None).await;
                 self.uncommitted.clear();
             }
         }
@@ -233,6 +233,12 @@ impl<'a> Decider<'a> {
     }
 }
 
+/// Waits until all rounds have their answers, which frees each place but the caller's.
+async fn await_answers(places: &Semaphore, own_place: Option<&SemaphorePermit<'_>>) {
+    let others = if own_place.is_some() { ROUNDS_MAX - 1 } else { ROUNDS_MAX };
+    drop(places.acquire_many(others).await);
+}
+
 /// Fails unless a round may still append what it decides on its readings.
 fn check_unchanged(lookups: &Lookups, basis: &Basis) -> Result<(), Obstacle> {
     let partition = &basis.partition;
@@ -263,7 +269,7 @@ async fn answer_in_order(
         let stuck_expiries = std::mem::take(&mut round.readings.stuck_expiries);
         let lookups = round.lookups;
         if !shares_last_commit {
-            commit = round.commit().await;
+            commit = round.commit(appended_at).await;
             pace.lock().note_commit(appended_at.elapsed());
         }
 
