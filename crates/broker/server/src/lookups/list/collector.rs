@@ -1,6 +1,6 @@
 //! Keeps the last record of each key in each partition, for a list (pure).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use columns::Reader;
 use host::HashState;
@@ -118,7 +118,7 @@ impl Collector {
     }
 
     /// Returns the offsets of a partition's values below `end`. A named key's tombstone counts as one.
-    pub(super) fn values_below(&self, partition: i32, end: i64) -> BTreeSet<i64> {
+    pub(super) fn values_below(&self, partition: i32, end: i64) -> Vec<i64> {
         let own = self.records.get(&partition).into_iter().flatten().map(|(_, (record, _))| record);
         let answers = own.filter(|record| record.value.is_some() || !self.selection.keys.is_empty());
         answers.map(|record| record.offset).filter(|offset| *offset < end).collect()

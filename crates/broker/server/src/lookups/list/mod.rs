@@ -18,7 +18,7 @@ mod rows;
 mod runs;
 mod watch;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
 use std::io;
 
@@ -324,7 +324,7 @@ impl Listing {
 
         let mut doubtful = spilled_values_below(runs, &postponed_ends).map_err(explain)?;
         for (&partition, scan) in self.scans.iter_mut().filter(|(it, _)| postponed_ends.contains_key(it)) {
-            scan.begin_second_read(doubtful.remove(&partition).into_iter().flatten().collect());
+            scan.begin_second_read(doubtful.remove(&partition).unwrap_or_default());
             scan.seek_unconfirmed(partition, reading)?;
         }
         Ok(())
@@ -476,20 +476,21 @@ struct Scan {
     response_start: i64,
     /// The start of the last response with a gap. The gap can have had the tombstone of an earlier response's value.
     doubtful_end: i64,
-    /// In the second read, the offsets of the doubtful values that it has not found yet.
-    unconfirmed: Option<BTreeSet<i64>>,
+    /// In the second read, the offsets of the doubtful values that it has not found yet, in order.
+    unconfirmed: Option<VecDeque<i64>>,
 }
 
 impl Scan {
-    fn begin_second_read(&mut self, doubtful: BTreeSet<i64>) {
-        self.unconfirmed = Some(doubtful);
+    fn begin_second_read(&mut self, mut doubtful: Vec<i64>) {
+        doubtful.sort_unstable();
+        self.unconfirmed = Some(doubtful.into());
         self.position = 0;
     }
 
     /// In the second read, continues at the next doubtful value. Fails if the read has passed one.
     fn seek_unconfirmed(&self, partition: i32, reading: &mut Reading) -> Result<(), String> {
         let Some(unconfirmed) = &self.unconfirmed else { return Ok(()) };
-        let next = unconfirmed.first().copied().unwrap_or(i64::MAX);
+        let next = unconfirmed.front().copied().unwrap_or(i64::MAX);
         if next < self.position {
             return Err(OVERTAKEN.to_owned());
         }
@@ -508,7 +509,7 @@ impl Scan {
             };
 
             if let Some(offsets) = &mut self.unconfirmed {
-                offsets.remove(&offset);
+                offsets.pop_front_if(|next| *next == offset);
             } else if is_wanted && let Some(key) = collector.select(&record) {
                 let bytes = kept_bytes(&record, offset)?;
                 collector.add(key, copy_of(&record, &header, batch.partition, offset), bytes)?;

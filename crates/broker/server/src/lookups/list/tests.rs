@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use client::Partition;
 use client::reading::{Extent, Leaders, Snapshot};
 use protocol::Records;
