@@ -224,8 +224,8 @@ pub async fn followed(job: &Job, snapshot: &Snapshot, input: &mut Input, tallies
 
         // A topic with puts has one partition, and a long history.
         if lookup::has_puts(&input.settings.all) {
-            let epoch = snapshot.leaders.partitions[0].leader_epoch;
-            let first = earlier_of(Position { epoch, ..Position::at(extent.stable_end) });
+            // The last record gives the cursor its epoch, with which it notices a truncation.
+            let first = earlier_of(Position::at((extent.stable_end - 1).max(extent.start)));
             if let Some(end) = add_live_values(job, snapshot, current, first.offset).await? {
                 cursors.push(Cursor::new(first, goal.max(end)));
                 continue;
