@@ -12,6 +12,7 @@ use super::running::{FLUSH, Running, cloud_disk, lose_superblocks, numbers, set_
 use super::{DIR, RING, flip, frames, read};
 use crate::error::StorageError;
 use crate::journal::Lsn;
+use crate::journal::frame::{FrameBuffer, FrameHeader};
 use crate::journal::window::WIDTH_MAX;
 
 const RING_BYTES: u64 = 320 * 1024;
@@ -39,15 +40,21 @@ impl Random for Subset {
 fn in_flight(count: usize) -> (SimDisk, Running) {
     let disk = cloud_disk();
     let running = Running::start(&disk, RING_BYTES).unwrap();
-    running.write(0..ACKNOWLEDGED);
+    begin_frames(&disk, &running, 0, count);
+    (disk, running)
+}
 
-    set_flush(&disk, 100 * FLUSH);
+/// Writes [`ACKNOWLEDGED`] entries from the number `first` on, and then begins a frame for each of `count` entries.
+fn begin_frames(disk: &SimDisk, running: &Running, first: i64, count: usize) {
+    let end = first + ACKNOWLEDGED;
+    running.write(first..end);
+
+    set_flush(disk, 100 * FLUSH);
     let flushes = disk.write_counts().flushes;
     // These frames are larger than those of the next run, so it reuses their numbers without overwriting all of them.
-    running.trickle(ACKNOWLEDGED..ACKNOWLEDGED + count as i64, 5_000);
+    running.trickle(end..end + count as i64, 5_000);
     assert_eq!(disk.write_counts().flushes - flushes, count.min(WIDTH_MAX) as u64);
-    set_flush(&disk, FLUSH);
-    (disk, running)
+    set_flush(disk, FLUSH);
 }
 
 /// Cuts the power with a subset of `count` frames written. Returns the entries before the first hole.
@@ -74,6 +81,23 @@ fn the_journal_ends_at_the_first_hole_with_each_subset_of_a_full_window() {
         let (disk, expected) = crash(WIDTH_MAX + 1, subset);
         check_next_run(&disk, &expected, &format!("subset {subset:b}"));
     }
+}
+
+/// Plants the rule of a journal without overlap: each frame claims that all earlier ones were finished.
+#[sim::test]
+#[should_panic(expected = "a crash looks like damage")]
+fn a_wrong_rule_for_holes_is_found() {
+    let (disk, expected) = crash(2, 0b10);
+    let position = read(&disk).leftovers[0];
+    let file = disk.open(Path::new(RING), OpenMode::Existing).unwrap();
+    let mut bytes = vec![0; 2 * BLOCK_BYTES];
+    file.read_exact_at(&mut bytes, position).unwrap();
+    let header = FrameHeader::parse(&bytes).unwrap();
+
+    let mut frame = FrameBuffer::new();
+    frame.push(header.payload(&bytes).unwrap());
+    file.write_all_at(frame.finish(FrameHeader { unfinished: 0, ..header }), position).unwrap();
+    check_next_run(&disk, &expected, "with the wrong rule");
 }
 
 #[sim::test]
@@ -156,6 +180,24 @@ fn entries_that_a_start_finds_after_a_kill_survive_a_power_failure() {
 }
 
 #[sim::test]
+fn the_run_after_a_kill_ends_at_the_first_hole_with_each_subset() {
+    const FIRST: i64 = 30;
+    for subset in 0..1_u64 << 4 {
+        let (disk, killed) = in_flight(4);
+        disk.kill();
+        drop(killed);
+        let running = Running::start(&disk, RING_BYTES).unwrap();
+        begin_frames(&disk, &running, FIRST, 4);
+        disk.lose_power(&Subset::new(subset));
+
+        let mut expected = running.found.clone();
+        expected.extend(FIRST..FIRST + ACKNOWLEDGED + i64::from(subset.trailing_ones()));
+        drop(running);
+        check_next_run(&disk, &expected, &format!("subset {subset:b}"));
+    }
+}
+
+#[sim::test]
 fn a_failed_write_fails_later_frames_but_only_after_all_writes_have_returned() {
     let (disk, running) = in_flight(2);
     let written = running.journal.submitted();
@@ -213,6 +255,21 @@ fn a_start_on_a_full_disk_writes_no_frame_before_the_journal_has_a_new_id() {
     check_next_run(&disk, &[51], "after the failure");
 }
 
+#[sim::test]
+fn a_start_on_a_full_disk_finds_the_entries_of_each_subset_and_keeps_them() {
+    for subset in 0..1 << 4 {
+        let (disk, expected) = crash(4, subset);
+        disk.fail_writes(RING, ErrorKind::StorageFull);
+        let running = Running::start(&disk, RING_BYTES).unwrap();
+        assert_eq!(running.found, expected, "subset {subset:b}");
+        disk.lose_power(&Subset::new(0));
+        drop(running);
+
+        disk.heal();
+        check_next_run(&disk, &expected, &format!("subset {subset:b}"));
+    }
+}
+
 fn damage_frame(disk: &SimDisk, from_end: usize) {
     let (position, _) = frames(disk).into_iter().nth_back(from_end).unwrap();
     [0, 2, 5].into_iter().for_each(|bit| flip(disk, position + 100, bit));
@@ -244,12 +301,39 @@ fn has_value(disk: &SimDisk, number: i64) -> bool {
     bytes.windows(10).any(|window| window == [number as u8; 10])
 }
 
+/// Counts the acknowledged entries whose values the file has.
+fn readable(disk: &SimDisk) -> usize {
+    // The value 0 looks like a wiped block, and 7 like the topic's id.
+    (1..ACKNOWLEDGED).filter(|number| *number != 7 && has_value(disk, *number)).count()
+}
+
+#[sim::test]
+fn a_wipe_that_a_power_failure_interrupts_loses_no_live_entry_and_can_be_repeated() {
+    for subset in 0..1_u64 << 4 {
+        let (disk, running) = in_flight(4);
+        running.journal.release(running.journal.durable()).unwrap();
+        running.journal.begin_wipe().unwrap();
+        disk.lose_power(&Subset::new(subset));
+        drop(running);
+
+        let running = Running::start(&disk, RING_BYTES).unwrap();
+        let live = Vec::from_iter(ACKNOWLEDGED..ACKNOWLEDGED + i64::from(subset.trailing_ones()));
+        assert_eq!(running.found, live, "subset {subset:b}");
+
+        let released = running.journal.durable();
+        running.journal.release(released).unwrap();
+        running.journal.begin_wipe().unwrap();
+        running.journal.wait_until_wiped(released).unwrap();
+        disk.lose_power(&Subset::new(0));
+        assert_eq!(readable(&disk), 0, "subset {subset:b}");
+        assert!(!(ACKNOWLEDGED..ACKNOWLEDGED + 4).any(|number| has_value(&disk, number)), "subset {subset:b}");
+    }
+}
+
 #[sim::test]
 fn a_wipe_waits_for_the_window_and_for_the_seal() {
     let (disk, running) = in_flight(3);
-    // The value 0 looks like a wiped block, and 7 like the topic's id.
-    let readable = || (1..ACKNOWLEDGED).filter(|number| *number != 7 && has_value(&disk, *number)).count();
-    assert_eq!(readable(), ACKNOWLEDGED as usize - 2);
+    assert_eq!(readable(&disk), ACKNOWLEDGED as usize - 2);
     let released = running.journal.durable();
     running.journal.release(released).unwrap();
     running.journal.begin_wipe().unwrap();
@@ -257,7 +341,7 @@ fn a_wipe_waits_for_the_window_and_for_the_seal() {
     assert_eq!(running.journal.durable().0, released.0 + 3 + 1);
 
     disk.lose_power(&Subset::new(0));
-    assert_eq!(readable(), 0);
+    assert_eq!(readable(&disk), 0);
     lose_superblocks(&disk);
     assert_eq!(numbers(&read(&disk)), [20, 21, 22]);
 }
