@@ -93,6 +93,7 @@ fn main() -> ExitCode {
                 match line.get(1).and_then(|word| word.to_str()) {
                     Some("backup") => tips::add_for_backup(&mut error),
                     Some("cluster") => tips::add_for_cluster(&mut error),
+                    Some("console-producer") => tips::add_for_produce(&mut error),
                     // The general tips name commands for a single broker.
                     Some("local-cluster") => {}
                     _ => tips::add(&mut error),

@@ -66,6 +66,16 @@ pub fn add_for_backup(error: &mut clap::Error) {
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
 }
 
+/// Answers `yeoul produce TOPIC FILE`, whose second word has become another `--topic`.
+pub fn add_for_produce(error: &mut clap::Error) {
+    let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg) else { return };
+    if error.kind() != ErrorKind::ArgumentConflict || !flag.starts_with("--topic") {
+        return add(error);
+    }
+    let tip = "name one topic. To send a file, use 'yeoul produce TOPIC < FILE'";
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+}
+
 /// Adds a tip to clap's error if this is a known word.
 /// It replaces the suggestions of clap, which compare only the spelling.
 pub fn add(error: &mut clap::Error) {
@@ -145,6 +155,14 @@ mod tests {
             let text = error(line);
             assert!(text.contains("tip: use '--bootstrap-server HOST:PORT'\n"), "{line}: {text}");
         }
+    }
+
+    #[test]
+    fn a_file_behind_the_topic_leads_to_the_redirection() {
+        let words = command_line::normalized(["yeoul", "produce", "t", "t.jsonl"].map(OsString::from).into());
+        let mut error = kafka_syntax::parse::<Cli>(Cli::command(), &words).unwrap_err();
+        add_for_produce(&mut error);
+        assert!(error.to_string().contains("< FILE"), "{error}");
     }
 
     #[test]

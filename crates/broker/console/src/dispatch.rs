@@ -1,5 +1,6 @@
 //! Checks each request, in a fixed order, and passes it to its route. No handler can skip a check.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use axum::body::{Body, HttpBody};
@@ -234,8 +235,11 @@ async fn checked_body(cx: &Context, route: &Route, body: Body) -> Result<Bytes> 
     }
 
     let limit = if route.access == Access::Public { PUBLIC_BODY_BYTES_MAX } else { route.body_bytes_max };
-    net::http::read_body(body, limit, BODY_TIMEOUT).await.map_err(|_| {
-        let message = t!(cx, "The request is incomplete or larger than {size}.", size = cx.bytes(limit));
+    net::http::read_body(body, limit, BODY_TIMEOUT).await.map_err(|error| {
+        let message = match error.kind() {
+            ErrorKind::FileTooLarge => t!(cx, "The request is larger than {size} KiB.", size = limit / 1024),
+            _ => t!(cx, "The request is incomplete."),
+        };
         Error::new(StatusCode::PAYLOAD_TOO_LARGE, message)
     })
 }

@@ -26,6 +26,16 @@ pub fn width<'a>(cells: impl Iterator<Item = &'a str>, min: usize) -> usize {
     cells.map(|cell| escaped(cell).chars().count()).max().unwrap_or(0).max(min)
 }
 
+/// Returns how many columns of a terminal a text takes. A Korean letter takes two.
+pub fn shown_width(text: &str) -> usize {
+    text.width()
+}
+
+/// Returns the blanks that fill a cell up to this [`shown_width`].
+pub fn padding(cell: &str, width: usize) -> String {
+    " ".repeat(width.saturating_sub(shown_width(cell)))
+}
+
 /// Formats a table. Each column is as wide as its longest cell, and two blanks separate the columns.
 pub fn aligned<'a>(titles: impl IntoIterator<Item = &'a str>, rows: impl Iterator<Item = Vec<String>>) -> String {
     let titles = titles.into_iter().map(str::to_owned).collect();
@@ -38,7 +48,7 @@ pub fn aligned<'a>(titles: impl IntoIterator<Item = &'a str>, rows: impl Iterato
 
     let line = |row: &Vec<String>| {
         let cells: Vec<String> =
-            row.iter().zip(&widths).map(|(cell, width)| cell.clone() + &" ".repeat(width - cell.width())).collect();
+            row.iter().zip(&widths).map(|(cell, width)| cell.clone() + &padding(cell, *width)).collect();
         format!("{}\n", cells.join("  ").trim_end())
     };
     rows.iter().map(line).collect()

@@ -73,7 +73,7 @@ pub struct ConsoleConsumerArgs {
     /// Print only the records with this key. With --exit-at-end, exit with 3 if there is none
     #[arg(long, allow_hyphen_values = true, conflicts_with = "last")]
     pub key: Option<String>,
-    /// Exit at the current end. Starts at the earliest record, unless you set --last, --since or --offset
+    /// Exit at the current end of one topic. Starts at the earliest record, unless you set --last, --since or --offset
     // Kafka's syntax reads `-e` as a long flag.
     #[arg(long, short, alias = "e", conflicts_with = "include")]
     pub exit_at_end: bool,

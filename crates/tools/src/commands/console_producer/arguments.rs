@@ -44,7 +44,7 @@ pub struct ConsoleProducerArgs {
     /// Key of all records; each line is then only a value
     #[arg(long)]
     pub key: Option<String>,
-    /// Input format: parse.key, key.separator, parse.headers, headers.delimiter, headers.separator,
+    /// Input format: parse.key, key.separator (a tab), parse.headers, headers.delimiter, headers.separator,
     /// headers.key.separator, ignore.error, null.marker
     #[arg(long, alias = "property", value_name = "KEY=VALUE", allow_hyphen_values = true)]
     pub reader_property: Vec<String>,

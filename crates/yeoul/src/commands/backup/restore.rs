@@ -33,7 +33,7 @@ pub struct RestoreArgs {
     /// The `rsm.config.url` of the lost cluster. The command only reads there
     #[arg(long, value_name = "URL", required_unless_present = "topic")]
     from: Option<String>,
-    /// Bring only this deleted topic back. `yeoul backup deleted` lists such topics. Add --from if its cluster is lost
+    /// Only this deleted topic. `yeoul backup deleted` lists such topics. Add --from if its cluster is lost
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
     /// The name for the restored topic [default: its old name]

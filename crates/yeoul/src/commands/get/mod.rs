@@ -23,6 +23,7 @@ use server::{LOOKUP_KEYS_MAX, LazyRows, Selection, ValueList};
 use text::{escaped, shell_word};
 use yeoul_tools::connection::{Brokers, Settings, block_on};
 use yeoul_tools::schema_registry::RegistryFlag;
+use yeoul_tools::terminal::columns::{padding, shown_width};
 use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::hints::{for_conflicts, for_missing};
 use yeoul_tools::terminal::output::{records, stdout};
@@ -313,7 +314,7 @@ impl Table {
 
     fn push(&mut self, row: &[impl AsRef<str>]) -> io::Result<()> {
         for (width, cell) in self.widths.iter_mut().zip(row) {
-            *width = cell.as_ref().chars().take(CELL_WIDTH_MAX).count().max(*width);
+            *width = shown_width(cell.as_ref()).min(CELL_WIDTH_MAX).max(*width);
         }
         for cell in row {
             self.cells.push(cell.as_ref())?;
@@ -325,9 +326,10 @@ impl Table {
         let mut out = BufWriter::new(out);
         let columns = (0..=self.widths.len()).cycle();
         for (cell, column) in self.cells.into_lines()?.zip(columns) {
+            let cell = cell?;
             match self.widths.get(column) {
-                Some(&width) => write!(out, "{:width$}  ", cell?)?,
-                None => writeln!(out, "{}", cell?)?,
+                Some(&width) => write!(out, "{cell}{}  ", padding(&cell, width))?,
+                None => writeln!(out, "{cell}")?,
             }
         }
         out.flush()
@@ -532,6 +534,7 @@ mod tests {
         };
         assert_eq!(table(&[]), "KEY  VALUE\n");
         assert_eq!(table(&["a", "paper"]), "KEY    VALUE\na      1\npaper  1\n");
+        assert_eq!(table(&["볼펜", "paper"]), "KEY    VALUE\n볼펜   1\npaper  1\n");
         assert!(table(&[&"k".repeat(100_000), "a"]).len() < 100_200);
     }
 }

@@ -81,7 +81,7 @@ pub struct PutArgs {
     /// A file with several writes, in the JSON of the HTTP API; - is standard input
     #[arg(long, value_name = "FILE", conflicts_with_all = ["key", "condition", "expires_after_ms"])]
     file: Option<PathBuf>,
-    /// CSV or JSON lines of any length, with the columns key, and value or add; - is standard input
+    /// CSV or JSON lines of up to 256 MiB, with the columns key, and value or add; - is standard input
     #[arg(long, value_name = "FILE", requires = "id", conflicts_with_all = ["key", "if_value"])]
     import: Option<PathBuf>,
     /// Import a value although open holds can still add to it; use this if you have subtracted their items

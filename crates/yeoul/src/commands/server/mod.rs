@@ -95,7 +95,7 @@ pub struct ServerArgs {
     #[arg(long, value_name = "DIR", conflicts_with = "file")]
     data: Option<PathBuf>,
     /// Client port, if no properties file is given; the controller uses the next port, and the console this port
-    /// plus 3. With 0, all listeners take free ports
+    /// plus 3. The registry keeps its port. With 0, all listeners take free ports
     #[arg(long, conflicts_with = "file", default_value_t = 9092, value_parser = client_port)]
     #[arg(default_value_if("temporary", "true", "0"))]
     port: u16,
