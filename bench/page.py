@@ -35,7 +35,6 @@ PLANS = {
     "keys-cloud": Plan(ONCE, "loads"),
     "flushes": Plan(ONCE, "loads"),
     "late-readers": Plan(ONCE, "loads"),
-    "backup": Plan(ONCE, "loads"),
     "limit-fast": Plan(ALL_THRICE, "write-limit"),
     "limit-slow": Plan(ALL_THRICE, "write-limit"),
     "ceilings": Plan(ALL_THRICE, "write-limit"),
