@@ -191,7 +191,7 @@ pub(super) fn format(
     let files = OpenFiles::open(disk, path)?;
     let file = &*files.checkpoints;
     file.set_len(0)?;
-    zero(file, 0, ring_bytes)?;
+    zero(file, 0, ring_bytes, &mut unpaced)?;
 
     // The superblocks come last. A crash before them leaves a file that counts as never formatted.
     let superblock = Superblock::first(random.next_u64());
@@ -203,12 +203,20 @@ pub(super) fn format(
     Ok((files, superblock))
 }
 
+/// Precedes each write of zeroes. It gets the size of the previous one, can pause, and can limit the size of the next.
+pub(crate) type Pace<'a> = &'a mut dyn FnMut(usize) -> Option<usize>;
+
+/// The [`Pace`] of large writes without pauses.
+pub(super) fn unpaced(_: usize) -> Option<usize> {
+    None
+}
+
 /// Fills the ring with zeroes between two sizes, which allocates its blocks and makes later writes fast. On failure,
 /// the file keeps its old length.
-pub(super) fn zero(file: &dyn File, from: u64, to: u64) -> io::Result<()> {
+pub(super) fn zero(file: &dyn File, from: u64, to: u64, pace: Pace<'_>) -> io::Result<()> {
     let start = if from == 0 { 0 } else { RING_START + from };
-    let zeroed =
-        file.allocate(start, RING_START + to - start).and_then(|()| write_zeroes(file, start, RING_START + to));
+    let end = RING_START + to;
+    let zeroed = file.allocate(start, end - start).and_then(|()| write_paced_zeroes(file, start, end, pace));
     if zeroed.is_err() {
         file.set_len(start)?;
     }
@@ -217,10 +225,16 @@ pub(super) fn zero(file: &dyn File, from: u64, to: u64) -> io::Result<()> {
 
 /// Overwrites the whole blocks between two file positions.
 pub(super) fn write_zeroes(file: &dyn File, start: u64, end: u64) -> io::Result<()> {
+    write_paced_zeroes(file, start, end, &mut unpaced)
+}
+
+fn write_paced_zeroes(file: &dyn File, start: u64, end: u64, pace: Pace<'_>) -> io::Result<()> {
     let zeroes = AlignedBuffer::zeroed(ZERO_BYTES.min((end - start) as usize));
     let mut at = start;
+    let mut len = 0;
     while at < end {
-        let len = (end - at).min(ZERO_BYTES as u64) as usize;
+        let len_max = pace(len).map_or(ZERO_BYTES, |bytes| bytes.next_multiple_of(BLOCK_BYTES).min(ZERO_BYTES));
+        len = (end - at).min(len_max as u64) as usize;
         file.write_all_at(&zeroes.as_slice()[..len], at)?;
         at += len as u64;
     }

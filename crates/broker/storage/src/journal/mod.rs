@@ -589,13 +589,18 @@ impl Journal {
     /// Grows the ring by one zeroed step, or as much as the largest entries need, within the limit. If this fails,
     /// entries that need a larger ring are rejected until it succeeds.
     pub(crate) fn grow(&self) -> Result<(), StorageError> {
-        let grown = self.grow_by_step();
+        self.grow_slowly(&mut file::unpaced)
+    }
+
+    /// Like [`grow`](Journal::grow), but leaves the disk to the frames between its writes.
+    pub(crate) fn grow_slowly(&self, pace: file::Pace<'_>) -> Result<(), StorageError> {
+        let grown = self.grow_by_step(pace);
         self.ring.lock().cannot_grow = grown.as_ref().err().cloned();
         self.space_changed.notify_all();
         grown
     }
 
-    fn grow_by_step(&self) -> Result<(), StorageError> {
+    fn grow_by_step(&self, pace: file::Pace<'_>) -> Result<(), StorageError> {
         let (capacity, larger) = {
             let state = self.ring.lock();
             (state.ring.capacity(), state.ring.larger_capacity(state.needed_bytes, self.limits.ring_bytes_max))
@@ -603,7 +608,7 @@ impl Journal {
         let Some(target) = larger else { return Ok(()) };
         assert!(capacity < target, "the journal zeroes space that is not new");
 
-        let zeroed = self.with_file(|file| file::zero(file, capacity, target));
+        let zeroed = self.with_file(|file| file::zero(file, capacity, target, pace));
         zeroed.map_err(|source| StorageError::io(&self.path, source))?;
         // The writer gets the new space only after the zeroes, which would otherwise overwrite its frames.
         self.ring.lock().ring.grow(target);

@@ -217,6 +217,18 @@ fn with_read_only(disk: &SimDisk, choose: fn(&mut OpenFiles) -> &mut Arc<dyn Fil
 }
 
 #[sim::test]
+fn a_slow_growth_writes_whole_blocks_of_the_size_that_its_pace_allows() {
+    let journal = with_read_only(&SimDisk::new(), |files| &mut files.frames);
+    let mut sizes = Vec::new();
+    let mut pace = |written| {
+        sizes.push(written);
+        Some(15_000)
+    };
+    journal.grow_slowly(&mut pace).unwrap();
+    assert_eq!((sizes, journal.ring_usage().1), (vec![0, 16_384, 16_384, 16_384], 2 * RING_BYTES));
+}
+
+#[sim::test]
 fn a_checkpoint_cannot_take_the_error_of_a_frame_because_they_share_no_open_file() {
     let journal = with_read_only(&SimDisk::new(), |files| &mut files.frames);
     journal.grow().unwrap();

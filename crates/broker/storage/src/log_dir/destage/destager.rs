@@ -178,7 +178,11 @@ impl Destager {
         // The ring can be half empty now, although the writer had to wait during the last checkpoint.
         let writer_has_waited = self.context.journal.take_writer_has_waited();
         if self.needs_larger_ring(writer_has_waited) && self.may_grow() {
-            self.grow();
+            if writer_has_waited || !waiters.is_empty() {
+                self.grow();
+            } else {
+                self.grow_slowly();
+            }
         }
 
         // Check this first: if the journal fails during the checkpoint, batches can become durable that the checkpoint
@@ -244,6 +248,20 @@ impl Destager {
 
     fn grow(&mut self) {
         let grown = self.context.journal.grow();
+        self.note_growth(grown);
+    }
+
+    /// A large write of zeroes would delay the next frame, as one to a segment does.
+    fn grow_slowly(&mut self) {
+        let grown = self.context.journal.grow_slowly(&mut |written| {
+            let mut throttle = self.throttle.lock();
+            self.context.pause_after_write(&mut throttle, written);
+            self.context.chunk_bytes(&throttle)
+        });
+        self.note_growth(grown);
+    }
+
+    fn note_growth(&mut self, grown: Result<(), StorageError>) {
         // The journal still accepts all entries that fit into it.
         if let Err(error) = &grown
             && !self.growth_failed
