@@ -220,7 +220,6 @@ impl BackupLoader {
             self.reserve(load, objects_from(&manifest, start), load.log.size_bytes()).await?;
         }
 
-        let turn = self.turns.acquire().await;
         self.load_objects(load, objects_from(&manifest, load.log.log_end_offset())).await?;
         let end = load.log.log_end_offset();
         if end < pointer.end {
@@ -233,7 +232,6 @@ impl BackupLoader {
         if !pointer.manifest.is_empty() {
             self.load_tail_backups(load, pointer).await?;
         }
-        drop(turn);
 
         // A log that does not continue the copy would load it again and again.
         let loaded = pointer.clone();
@@ -270,6 +268,7 @@ impl BackupLoader {
 
     /// The downloads continue while the disk writes. No write runs when this returns.
     async fn load_objects(&self, load: &Arc<BackupLoad>, objects: &[TierObject]) -> Result<(), LoadError> {
+        let _turn = self.turns.acquire().await;
         let from = load.log.log_end_offset();
         let (sender, mut receiver) = mpsc::channel(CHUNKS_MAX);
         let download = async move {
@@ -335,6 +334,7 @@ impl BackupLoader {
             return Ok(());
         }
 
+        let _turn = self.turns.acquire().await;
         let names = tail_backup_names(node, &load.folder).await?;
         let Some(newest) = tail_backups::newest(&names) else { return Ok(()) };
         let epochs = self.tail_backup(newest.key(&load.folder)).await?.epochs;
