@@ -729,17 +729,18 @@ def test_a_skip_whose_copy_is_unsafe_needs_consent(setup):
 
 def test_topics_and_brokers_have_charts(setup):
     """Checks the history first, because the page of a topic fetches its messages, which counts as a read."""
+    setup.admin.create_topics([NewTopic("charted", 1, 1)])["charted"].result(SECONDS_MAX)
 
     def history_with_traffic():
-        setup.produce({("busy", 0): 1})
-        history = setup.browser.api("/topics/busy")["history"]
+        setup.produce({("charted", 0): 1})
+        history = setup.browser.api("/topics/charted")["history"]
         values = [point["value"] for point in history["produced"]]
         # A chart needs two points.
         return history if len(values) > 1 and any(values) else None
 
     history = wait_until(history_with_traffic, SECONDS_MAX, "the chart has traffic", 0.25)
     assert not any(point["value"] for point in history["consumed"]), f"an unread topic has reads: {history['consumed']}"
-    for path in ("/topics/busy", "/brokers"):
+    for path in ("/topics/charted", "/brokers"):
         assert len(setup.browser.get(path).page.one(id="traffic").all("svg", role="img")) == 2
 
 
