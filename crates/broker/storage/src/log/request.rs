@@ -35,6 +35,8 @@ pub struct AppendResult {
     pub local_log_start_offset: i64,
     /// Wait for this before you acknowledge the records.
     pub pending: PendingAppend,
+    /// The size of the new batches in the log, after the topic's `compression.type`.
+    pub stored_bytes: usize,
     /// Whether the batch had already been appended.
     pub duplicate: bool,
 }

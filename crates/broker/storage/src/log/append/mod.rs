@@ -137,6 +137,7 @@ impl Log {
             log_append_time_ms: duplicate.timestamp,
             local_log_start_offset: self.local_log_start_offset(),
             pending: self.pending_to_end(),
+            stored_bytes: 0,
             duplicate: true,
         }
     }
@@ -163,6 +164,7 @@ impl Log {
             log_append_time_ms,
             local_log_start_offset,
             pending,
+            stored_bytes: byte_count,
             duplicate: false,
         })
     }

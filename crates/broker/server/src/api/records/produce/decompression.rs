@@ -55,11 +55,3 @@ pub(super) fn needs_codec(header: Option<&BatchHeader>, log: &Log) -> bool {
     let sent = header.and_then(|header| header.compression().ok());
     sent.into_iter().chain(log.compression()).any(|compression| compression != Compression::None)
 }
-
-/// Whether the topic's `compression.type` replaces the producer's compression, so that the batch can become far larger.
-pub(super) fn may_grow(header: Option<&BatchHeader>, log: &Log) -> bool {
-    match (header.and_then(|header| header.compression().ok()), log.compression()) {
-        (Some(sent), Some(stored)) => sent != Compression::None && sent != stored,
-        _ => false,
-    }
-}

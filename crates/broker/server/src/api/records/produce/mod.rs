@@ -41,7 +41,7 @@ use protocol::{ErrorCode, Message, Reader, Uuid};
 use storage::{AppendError, AppendInfo, AppendResult, LogDir, Origin, PendingAppend};
 use tokio::time::Instant;
 
-use self::decompression::{Decompression, may_grow, needs_codec};
+use self::decompression::{Decompression, needs_codec};
 use self::rules::{ACKS_ALL, Rules};
 use self::validation::CatchUp;
 use crate::Broker;
@@ -53,6 +53,8 @@ use crate::network::{CloseReason, Done, Replicating, Started};
 use crate::node::hold::HoldPass;
 use crate::node::long_work::{self, TURN_MAX};
 use crate::partitions::{JournalTurn, Partition};
+
+const GROWN_BYTES_MAX: usize = 1 << 20;
 
 /// Decodes and starts a request. The log then changes the batches in place, in the memory of the frame.
 pub(in crate::api) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started {
@@ -188,6 +190,8 @@ struct Pass<'a> {
     now_ms: i64,
     /// The log directories that this pass has met, and whether each has room for the request.
     log_dirs: Vec<(Arc<LogDir>, bool)>,
+    /// What the topics' `compression.type` has added to the batches since then.
+    grown_bytes: usize,
 }
 
 impl Pass<'_> {
@@ -206,9 +210,14 @@ impl Pass<'_> {
         has_room
     }
 
-    /// Lets the next batch ask its journal again. A refusal stays, which keeps the order of a partition's batches.
-    fn forget_room(&mut self) {
-        self.log_dirs.retain(|(_, has_room)| !has_room);
+    /// A journal has promised room only for the bytes of the request, so the pass asks again if its batches grow.
+    fn note_growth(&mut self, bytes: usize) {
+        self.grown_bytes += bytes;
+        if self.grown_bytes > GROWN_BYTES_MAX {
+            self.grown_bytes = 0;
+            // A refusal stays, which keeps the order of a partition's batches.
+            self.log_dirs.retain(|(_, has_room)| !has_room);
+        }
     }
 }
 
@@ -267,6 +276,7 @@ impl Work {
             decompression: &mut self.decompression,
             now_ms,
             log_dirs: Vec::from_iter(turn.map(|turn| (Arc::clone(&turn.log_dir), true))),
+            grown_bytes: 0,
         };
 
         while let Some(batch) = batches.next() {
@@ -427,11 +437,6 @@ fn append(Pending { partition, records, origin }: Pending, index: i32, pass: &mu
         return BatchState::Waiting(Pending { partition, records, origin });
     }
 
-    // A journal has promised room only for the bytes of the request.
-    if may_grow(header.as_ref(), &partition.log) {
-        pass.forget_room();
-    }
-
     let appended = match validation::append(broker, pass.hold_pass, &partition, records, info) {
         (Err(AppendError::Frozen(records)), _) => return BatchState::Waiting(Pending { partition, records, origin }),
         (Err(AppendError::UnknownSchema(records)), faults) => {
@@ -450,7 +455,10 @@ fn append(Pending { partition, records, origin }: Pending, index: i32, pass: &mu
 
     partition.meter.produced();
     match appended {
-        Ok(appended) => BatchState::Appended(partition, appended),
+        Ok(appended) => {
+            pass.note_growth(appended.stored_bytes.saturating_sub(size));
+            BatchState::Appended(partition, appended)
+        }
         // The request contains no leader epoch, so the client must not learn which epoch was wrong.
         Err(AppendError::Leadership(_)) => BatchState::Refused(refused(index, ErrorCode::NotLeaderOrFollower)),
         Err(error) => {
