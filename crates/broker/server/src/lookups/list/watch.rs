@@ -160,7 +160,7 @@ impl<W: Watcher> Watch<W> {
 
     async fn all(&mut self, following: &mut Following) -> Result<Vec<(Bytes, ValueRecord)>, Stop<W::Error>> {
         self.read_settings().await.map_err(Stop::Failed)?;
-        let list = self.list().await?;
+        let list = self.list(following).await?;
         self.as_of_ms = list.progress.and_then(|progress| progress.as_of_ms);
 
         self.versions.clear();
@@ -191,12 +191,19 @@ impl<W: Watcher> Watch<W> {
     }
 
     /// A list fails if a leader changes or the topic grows, but the next one can succeed.
-    async fn list(&mut self) -> Result<ValueList, Stop<W::Error>> {
+    async fn list(&mut self, following: &mut Following) -> Result<ValueList, Stop<W::Error>> {
         let before = self.snapshot().await?.leaders.partitions;
         let error = match self.watcher.list(as_prefix(&self.keys.selection)).await {
             Ok(list) => return Ok(list),
             Err(error) => error,
         };
+
+        // The fetch waits for the end of a failover.
+        match self.fetch(following).await {
+            Ok(()) => {}
+            Err(Stop::Reset) => return Err(Stop::Reset),
+            Err(Stop::Failed(_)) => return Err(Stop::Failed(error)),
+        }
         match self.snapshot().await {
             Ok(after) if after.leaders.partitions != before => Err(Stop::Reset),
             _ => Err(Stop::Failed(error)),
