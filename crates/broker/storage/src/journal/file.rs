@@ -233,7 +233,7 @@ fn write_paced_zeroes(file: &dyn File, start: u64, end: u64, pace: Pace<'_>) -> 
     let mut at = start;
     let mut len = 0;
     while at < end {
-        let len_max = pace(len).map_or(ZERO_BYTES, |bytes| bytes.next_multiple_of(BLOCK_BYTES).min(ZERO_BYTES));
+        let len_max = pace(len).map_or(ZERO_BYTES, |bytes| bytes.min(ZERO_BYTES).next_multiple_of(BLOCK_BYTES));
         len = (end - at).min(len_max as u64) as usize;
         file.write_all_at(&zeroes.as_slice()[..len], at)?;
         at += len as u64;

@@ -253,7 +253,14 @@ impl Destager {
 
     /// A large write of zeroes would delay the next frame, as one to a segment does.
     fn grow_slowly(&mut self) {
-        let grown = self.context.journal.grow_slowly(&mut |written| {
+        let journal = &self.context.journal;
+        let grown = journal.grow_slowly(&mut |written| {
+            // The checkpoint needs the last third, because a ring that has wrapped cannot use the new space yet.
+            let (used, capacity) = journal.ring_usage();
+            if journal.has_writer_waited() || used > capacity / 3 * 2 {
+                return None;
+            }
+
             let mut throttle = self.throttle.lock();
             self.context.pause_after_write(&mut throttle, written);
             self.context.chunk_bytes(&throttle)
