@@ -10,7 +10,7 @@ use protocol::records::RecordRef;
 use protocol::view::Progress;
 
 use super::Selection;
-use super::runs::Sorted;
+use super::runs::KeyedRecord;
 use crate::lookups::keys::EncodedKey;
 use crate::lookups::replica_index::{Outcome, checked_size};
 
@@ -124,8 +124,8 @@ impl Collector {
         answers.map(|record| record.offset).filter(|offset| *offset < end).collect()
     }
 
-    /// Removes all records, and joins the spellings of their keys. `texts` are those of the encoded records.
-    pub(super) fn take_sorted(&mut self, texts: Vec<Option<String>>) -> Sorted {
+    /// Removes all records, and gives them the normal form of their keys. `texts` are those of the encoded records.
+    pub(super) fn take(&mut self, texts: Vec<Option<String>>) -> Vec<KeyedRecord> {
         let mut texts = texts.into_iter();
         let mut records = Vec::new();
         for (stored, (record, _)) in std::mem::take(&mut self.records).into_values().flatten() {
@@ -135,6 +135,6 @@ impl Collector {
             }
         }
         self.bytes = 0;
-        Sorted::of(records)
+        records
     }
 }

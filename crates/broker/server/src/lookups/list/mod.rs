@@ -213,7 +213,7 @@ impl Listing {
         self.awaits_spill = false;
         // A later tombstone must hide a value in the file.
         self.collector.keeps_tombstones = true;
-        runs.add(self.collector.take_sorted(texts)).map_err(explain)
+        runs.add(self.collector.take(texts)).map_err(explain)
     }
 
     /// Returns the reading. In a view or a topic with puts, it first asks the leader for the current values' offsets.
@@ -394,10 +394,11 @@ impl Listing {
         }
         let view_as_of_ms = progress.as_ref().and_then(|it| it.as_of_ms).unwrap_or(-1);
 
-        let mut records = self.collector.take_sorted(texts);
-        if let Some(runs) = self.runs.as_mut().filter(|runs| !runs.is_empty()) {
-            records = runs.add(records).and_then(|()| runs.merge()).map_err(explain)?;
-        }
+        let kept = self.collector.take(texts);
+        let records = match self.runs.as_mut().filter(|runs| !runs.is_empty()) {
+            Some(runs) => runs.add(kept).and_then(|()| runs.merge()).map_err(explain)?,
+            None => Sorted::of(kept),
+        };
 
         let omits_erased = matches!(&self.method, Method::Past(moment) if moment.possible_erasure.is_some());
         let pending = self.pending;

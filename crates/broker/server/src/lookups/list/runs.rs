@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -92,38 +92,54 @@ impl Runs {
     }
 
     /// The file grows with the number of keys, and not with the length of their history.
-    pub(super) fn add(&mut self, records: Sorted) -> io::Result<()> {
+    pub(super) fn add(&mut self, records: Vec<KeyedRecord>) -> io::Result<()> {
         self.append(records)?;
         if self.file_bytes <= (GROWTH_MAX * self.merged_bytes).max(SMALL_FILE_RUNS * self.run_bytes as u64) {
             return Ok(());
         }
 
         let mut merged = Runs::new(self.create_file, self.run_bytes)?;
-        merged.append(self.merge()?)?;
+        merged.append_sorted(self.merge()?)?;
         *self = Runs { merged_bytes: merged.file_bytes, ..merged };
         Ok(())
     }
 
-    fn append(&mut self, mut records: Sorted) -> io::Result<()> {
-        let start = self.file_bytes;
-        let mut out = BufWriter::with_capacity(WRITE_BYTES, &*self.file);
-        while let Some((key, record)) = records.next()? {
-            let mut writer = Writer::new();
-            record.write(&mut writer, 0).map_err(io::Error::other)?;
-            let encoded = writer.into_bytes();
-
-            for size in [key.len(), encoded.len()] {
-                out.write_all(&u32::try_from(size).map_err(io::Error::other)?.to_be_bytes())?;
-            }
-            out.write_all(&record.partition.to_be_bytes())?;
-            out.write_all(&record.offset.to_be_bytes())?;
-            out.write_all(&key)?;
-            out.write_all(&encoded)?;
-            self.file_bytes += (HEADER_BYTES + key.len() + encoded.len()) as u64;
-            self.record_count += 1;
+    /// Encodes before it sorts, because the records are scattered in memory, and would miss the CPU's cache.
+    fn append(&mut self, records: Vec<KeyedRecord>) -> io::Result<()> {
+        let mut entries = Vec::new();
+        let mut places = Vec::with_capacity(records.len());
+        for (key, record) in records {
+            let start = entries.len();
+            write_entry(&mut entries, &key, &record)?;
+            let key = start + HEADER_BYTES..start + HEADER_BYTES + key.len();
+            places.push(Place { entry: start..entries.len(), key, partition: record.partition, offset: record.offset });
         }
-        out.flush()?;
-        self.ranges.push(start..self.file_bytes);
+        places.sort_unstable_by_key(|place| (&entries[place.key.clone()], place.partition, Reverse(place.offset)));
+
+        let mut out = BufWriter::with_capacity(WRITE_BYTES, &*self.file);
+        for place in &places {
+            out.write_all(&entries[place.entry.clone()])?;
+        }
+        out.into_inner()?;
+        self.end_run(places.len() as u64)
+    }
+
+    fn append_sorted(&mut self, mut records: Sorted) -> io::Result<()> {
+        let mut out = BufWriter::with_capacity(WRITE_BYTES, &*self.file);
+        let mut record_count = 0;
+        while let Some((key, record)) = records.next()? {
+            write_entry(&mut out, &key, &record)?;
+            record_count += 1;
+        }
+        out.into_inner()?;
+        self.end_run(record_count)
+    }
+
+    fn end_run(&mut self, record_count: u64) -> io::Result<()> {
+        let end = self.file.stream_position()?;
+        self.ranges.push(self.file_bytes..end);
+        self.file_bytes = end;
+        self.record_count += record_count;
         Ok(())
     }
 
@@ -138,6 +154,28 @@ impl Runs {
         }
         Ok(Sorted::File(Merge { runs, heads, records_left: self.record_count }))
     }
+}
+
+/// Where a buffer has an entry and its key, and where the topic has its record.
+struct Place {
+    entry: Range<usize>,
+    key: Range<usize>,
+    partition: i32,
+    offset: i64,
+}
+
+fn write_entry(out: &mut impl Write, key: &[u8], record: &ValueRecord) -> io::Result<()> {
+    let mut writer = Writer::new();
+    record.write(&mut writer, 0).map_err(io::Error::other)?;
+    let encoded = writer.into_bytes();
+
+    for size in [key.len(), encoded.len()] {
+        out.write_all(&u32::try_from(size).map_err(io::Error::other)?.to_be_bytes())?;
+    }
+    out.write_all(&record.partition.to_be_bytes())?;
+    out.write_all(&record.offset.to_be_bytes())?;
+    out.write_all(key)?;
+    out.write_all(&encoded)
 }
 
 /// The rest of a run.
