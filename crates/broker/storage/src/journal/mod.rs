@@ -1,7 +1,7 @@
 //! The journal of a log directory: a write-ahead log that all partitions share.
 //! It is a single file in its own [folder].
 //!
-//! The journal writes all queued entries of all logs with a single direct and synchronous write: a [frame]. The frames
+//! The journal writes the queued entries of all logs together, in direct and synchronous writes: [frame]s. The frames
 //! form a [ring] buffer. The space of a frame is reused once the segments contain its entries. The ring starts small
 //! and grows in zeroed steps, because writes to blocks that were written before are fast.
 //!
