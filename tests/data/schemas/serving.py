@@ -48,7 +48,10 @@ def fails(result, code, words=""):
 
 
 def alter(admin, settings):
-    configs = [{"name": name, "value": value} for name, value in settings.items()]
+    """The value None deletes a setting."""
+    configs = [
+        {"name": name, "value": value, "config_operation": int(value is None)} for name, value in settings.items()
+    ]
     return admin.ask(
         "IncrementalAlterConfigs", 1, {"resources": [{"resource_type": 2, "resource_name": TOPIC, "configs": configs}]}
     )
@@ -88,12 +91,13 @@ def it_takes_over(registry, admin):
 
 
 def truncate(broker, admin):
-    expect(alter(admin, {"cleanup.policy": "delete"}))
+    expect(alter(admin, {"cleanup.policy": "delete"}), "POLICY_VIOLATION")
+    expect(alter(admin, {"cleanup.policy": "delete", "yeoul.deletion.protection": "false"}))
     fails(broker.registry.call("GET", "/subjects/missing/versions"), 50001, "cleanup.policy=compact")
     admin.succeed(
         "DeleteRecords", 2, {"topics": [{"name": TOPIC, "partitions": [{"offset": -1}]}], "timeout_ms": 30_000}
     )
-    expect(alter(admin, {"cleanup.policy": "compact"}))
+    expect(alter(admin, {"cleanup.policy": "compact", "yeoul.deletion.protection": None}))
 
 
 def only_programs_use_any_host(address, path):

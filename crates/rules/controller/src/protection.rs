@@ -6,11 +6,12 @@ use config::keys::topic::{
     RETENTION_BYTES, RETENTION_MS, YEOUL_BACKUP_DELETED_RETENTION_MS, YEOUL_BACKUP_ENABLE, YEOUL_DELETION_PROTECTION,
     YEOUL_GET_ENABLE, YEOUL_PUT_ENABLE, YEOUL_REGISTRY_HIGHEST_ID,
 };
-use config::{Scope, setting};
+use config::{Overrides, Scope, TopicConfig, setting};
 use metadata::{ConfigResource, Image, ResourceType, Topic};
 use protocol::messages::ConfigRecord;
 use protocol::{ApiError, ErrorCode};
 
+use crate::Context;
 use crate::coordinator_topics::{SCHEMAS, state_in};
 
 const FROZEN: [&str; 10] = [
@@ -57,6 +58,23 @@ pub(crate) fn check_deletion(image: &Image, topic: &Topic, shown_name: &str) -> 
 /// Whether DeleteTopics refuses a topic, by its setting or by default.
 pub fn refuses_deletion(image: &Image, topic: &str) -> bool {
     image.topics.by_name(topic).is_some_and(|found| check_deletion(image, found, topic).is_err())
+}
+
+/// Refuses to begin the retention of a topic with the cluster's own state. The older AlterConfigs would do that by
+/// accident, because it deletes each setting that it omits.
+pub(crate) fn check_retention(
+    context: &Context<'_>,
+    topic: &Topic,
+    before: &Overrides,
+    after: &Overrides,
+) -> Result<(), ApiError> {
+    let Some(state) = cluster_state_in(context.image, topic) else { return Ok(()) };
+    let has_retention = |settings| TopicConfig::resolve(context.config, settings).has_retention();
+    let protection = after.get(YEOUL_DELETION_PROTECTION.name).and_then(|text| bool::from_text(text));
+    if protection != Some(false) && has_retention(after) && !has_retention(before) {
+        return Err(refusal(&topic.name, &format!("its records cannot expire: it contains {state}")));
+    }
+    Ok(())
 }
 
 /// Returns what other topics and their clients would lose with this topic.

@@ -190,6 +190,11 @@ impl TopicConfig {
             ),
         }
     }
+
+    /// Whether records expire by their age or by the size of the log.
+    pub fn has_retention(&self) -> bool {
+        self.cleanup_policy.delete && (self.retention_ms.is_some() || self.retention_bytes.is_some())
+    }
 }
 
 /// Whether these settings of a topic are those of a view.

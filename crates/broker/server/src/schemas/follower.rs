@@ -184,9 +184,7 @@ fn check_topic(partitions: usize, settings: &TopicConfig) -> Result<(), String> 
              If the topic is empty, run `yeoul topics delete _schemas --bootstrap-server HOST:PORT --execute`. Otherwise copy its records first"
         ));
     }
-    let expires =
-        settings.cleanup_policy.delete && (settings.retention_ms.is_some() || settings.retention_bytes.is_some());
-    if expires || !settings.cleanup_policy.compact {
+    if settings.has_retention() || !settings.cleanup_policy.compact {
         return Err("The schema registry needs compaction without retention, which would delete schemas. \
                     Run `yeoul topics alter _schemas --bootstrap-server HOST:PORT --config cleanup.policy=compact --execute`"
             .to_owned());

@@ -11,7 +11,7 @@ use protocol::{ApiError, ErrorCode};
 
 use crate::create_topics::{config_record, frees_schema_ids};
 use crate::topic_name::validate_topic_name;
-use crate::{Context, backups, puts, replica_minimum, tiers, views};
+use crate::{Context, backups, protection, puts, replica_minimum, tiers, views};
 
 /// Maximum length of a value in UTF-16 units, as Kafka counts.
 const VALUE_LENGTH_MAX: usize = i16::MAX as usize;
@@ -54,6 +54,7 @@ pub(super) fn check(
         return Ok(Vec::new());
     }
     let Some(topic) = context.image.topics.by_name(&resource.name) else { return Ok(Vec::new()) };
+    protection::check_retention(context, topic, &before, &settings)?;
 
     let switch = tiers::switch(context, &topic.name, &settings)?;
     let mut further = switch.map(|is_tiered| tiers::switch_records(context, topic.id, is_tiered)).unwrap_or_default();

@@ -105,15 +105,47 @@ fn a_protected_topic_can_begin_its_lookups_but_not_end_them() {
     assert!(alter(cluster, "t", "yeoul.get.enable=false").contains("protected"));
 }
 
+fn add_topic(cluster: &mut TestCluster, name: &str, partitions: i32) {
+    let topic_id = Uuid([3; 16]);
+    cluster.apply(&[TopicRecord { name: name.into(), topic_id }.into()]);
+    for partition_id in 0..partitions {
+        let partition = PartitionRecord { topic_id, partition_id, leader: 1, ..Default::default() };
+        cluster.apply(&[PartitionRecord { replicas: vec![1], isr: vec![1], ..partition }.into()]);
+    }
+}
+
+#[test]
+fn the_schemas_and_the_state_of_coordinators_get_no_retention_by_default() {
+    for (name, own, harmless, harmful) in [
+        ("_schemas", "cleanup.policy=compact", "retention.ms=1", "cleanup.policy=delete"),
+        ("__consumer_offsets", "cleanup.policy=compact", "segment.ms=1000", "cleanup.policy=compact,delete"),
+        ("__transaction_state", "cleanup.policy=compact", "retention.bytes=1", "cleanup.policy=delete"),
+        ("__share_group_state", "retention.ms=-1", "cleanup.policy=delete", "retention.bytes=1"),
+    ] {
+        let cluster = &mut cluster();
+        add_topic(cluster, name, 1);
+        assert_eq!(alter(cluster, name, own), "");
+        assert_eq!(alter(cluster, name, harmless), "");
+        assert!(alter(cluster, name, harmful).contains("protected"), "{name}");
+
+        // The older request deletes each setting that it omits.
+        let resource = alter_configs_request::AlterConfigsResource {
+            resource_type: ResourceType::TOPIC.0,
+            resource_name: name.into(),
+            configs: Vec::new(),
+        };
+        let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
+        let response = cluster.run(|context| alter_configs(context, &request, Listener::Broker, 0));
+        assert_eq!(response.responses[0].error_code, ErrorCode::PolicyViolation.code(), "{name}");
+
+        assert_eq!(alter(cluster, name, &format!("{harmful} yeoul.deletion.protection=false")), "");
+    }
+}
+
 #[test]
 fn the_schemas_and_the_topics_of_coordinators_are_protected_by_default() {
     let is_deleted = |mut cluster: TestCluster, name: &str, partitions, settings| {
-        let topic_id = Uuid([3; 16]);
-        cluster.apply(&[TopicRecord { name: name.into(), topic_id }.into()]);
-        for partition_id in 0..partitions {
-            let partition = PartitionRecord { topic_id, partition_id, leader: 1, ..Default::default() };
-            cluster.apply(&[PartitionRecord { replicas: vec![1], isr: vec![1], ..partition }.into()]);
-        }
+        add_topic(&mut cluster, name, partitions);
         assert_eq!(alter(&mut cluster, name, settings), "");
         let request = DeleteTopicsRequest { topic_names: vec![name.into()], ..Default::default() };
         cluster.run(|context| delete_topics(context, &request, 5)).responses[0].error_code == 0
