@@ -61,7 +61,7 @@ pub fn refuses_deletion(image: &Image, topic: &str) -> bool {
 }
 
 /// Refuses to begin the retention of a topic with the cluster's own state. The older AlterConfigs would do that by
-/// accident, because it deletes each setting that it omits.
+/// accident, because it deletes each setting that it omits. A topic that already has a retention can still change.
 pub(crate) fn check_retention(
     context: &Context<'_>,
     topic: &Topic,
@@ -69,6 +69,7 @@ pub(crate) fn check_retention(
     after: &Overrides,
 ) -> Result<(), ApiError> {
     let Some(state) = cluster_state_in(context.image, topic) else { return Ok(()) };
+
     let has_retention = |settings| TopicConfig::resolve(context.config, settings).has_retention();
     let protection = after.get(YEOUL_DELETION_PROTECTION.name).and_then(|text| bool::from_text(text));
     if protection != Some(false) && has_retention(after) && !has_retention(before) {
