@@ -148,3 +148,20 @@ def test_an_erased_job_that_waits_for_its_retry_frees_its_key(broker):
     queue.configure(BACKOFF, "1")
 
     assert member.fetch() == [(1, 1, 1)]
+
+
+@pytest.mark.nightly
+def test_the_brokers_retention_deletes_no_state_of_share_groups(tmp_path):
+    def start_offset(topic):
+        fields = {"replica_id": -1, "topics": [{"name": topic, "partitions": [{"timestamp": -2}]}]}
+        return queue.ask("ListOffsets", 7, fields)["topics"][0]["partitions"][0]["offset"]
+
+    retention = {"log.retention.bytes": 0, "log.retention.check.interval.ms": 50, "log.initial.task.delay.ms": 0}
+    with Broker(tmp_path, properties=PROPERTIES | retention) as broker:
+        queue = Queue(broker, "short").initialize()
+        # A whole pass of the retention lies between the first and the third deletion.
+        for end_offset in (1, 2, 3):
+            queue.produce([b"job"])
+            wait_until(lambda end=end_offset: start_offset(queue.name) == end, 30, "retention deletes the job")
+
+        assert start_offset("__share_group_state") == 0

@@ -9,14 +9,20 @@ use metadata::growth::DELAY_DEFAULT_MS;
 use protocol::compression::{Compression, Compressor};
 use storage::{CleanerSettings, CompactionRules, LogConfig, LogDirOptions, RetentionRules};
 
-use crate::node::internal_topics::is_internal;
+use crate::node::internal_topics::{SHARE_GROUP_STATE, is_internal};
 use crate::node::memory::MemoryShares;
 
 /// Returns the settings for the logs of a topic. Internal topics always acknowledge after the flush.
 ///
 /// `decompressed_bytes` limits the decompressed size of a batch.
 pub(crate) fn of_topic(name: &str, topic: &TopicConfig, decompressed_bytes: &RangeInclusive<usize>) -> LogConfig {
-    let config = of(topic);
+    let mut config = of(topic);
+    if name == SHARE_GROUP_STATE {
+        // Its updates build on earlier records with the same key, so only its coordinator knows which are outdated.
+        config.compacted = false;
+        config.retention = RetentionRules::KEEP;
+    }
+
     LogConfig {
         ack_from_memory: config.ack_from_memory && !is_internal(name),
         decompressed_bytes_max: config
@@ -179,6 +185,13 @@ mod tests {
         let topic = TopicConfig::resolve(&broker(), &Overrides::new());
         assert!(of_topic("orders", &topic, &(0..=0)).ack_from_memory);
         assert!(!of_topic("__consumer_offsets", &topic, &(0..=0)).ack_from_memory);
+    }
+
+    #[test]
+    fn neither_retention_nor_compaction_applies_to_the_state_of_share_groups() {
+        let own = [("cleanup.policy".to_owned(), "compact,delete".to_owned())].into_iter().collect();
+        let log = of_topic(SHARE_GROUP_STATE, &TopicConfig::resolve(&broker(), &own), &(0..=0));
+        assert_eq!((log.compacted, log.retention), (false, RetentionRules::KEEP));
     }
 
     #[test]
