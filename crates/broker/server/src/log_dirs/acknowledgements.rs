@@ -24,13 +24,21 @@ struct Waiting {
 
 impl Waiting {
     /// Notifies the request if its outcome is known. Otherwise, adds it to the waiters.
-    fn notify_or_wait(mut self, waiters: &mut AppendWaiters<Waiting>) {
+    /// A request can have thousands of appends, so the decided ones need no lock.
+    fn notify_or_wait(mut self, waiters: &Mutex<AppendWaiters<Waiting>>) {
         while let Some(pending) = self.appends.last() {
             match pending.outcome() {
-                None => return waiters.add(pending.position(), self),
-                Some(Ok(())) => self.appends.pop(),
+                Some(Ok(())) => drop(self.appends.pop()),
                 Some(Err(_)) => break,
-            };
+                None => {
+                    // The task takes the lock after an outcome has changed.
+                    // So it either finds the request, or the outcome is known here.
+                    let mut waiters = waiters.lock();
+                    if pending.outcome().is_none() {
+                        return waiters.add(pending.position(), self);
+                    }
+                }
+            }
         }
         // The client may have disconnected.
         let _ = self.sender.send(self.appends.is_empty());
@@ -51,9 +59,7 @@ impl Acknowledgements {
     /// Returns a receiver for the outcome: true if all appends are acknowledged, false if some are lost.
     pub(crate) fn wait(&self, appends: Vec<PendingAppend>) -> oneshot::Receiver<bool> {
         let (sender, receiver) = oneshot::channel();
-        // The task takes the lock after an outcome has changed.
-        // So it either finds the request, or the outcome is known here.
-        Waiting { appends, sender }.notify_or_wait(&mut self.waiting.lock());
+        Waiting { appends, sender }.notify_or_wait(&self.waiting);
         receiver
     }
 
@@ -68,9 +74,9 @@ impl Acknowledgements {
 
     /// Notifies each request whose outcome is known.
     fn settle(&self) {
-        let mut waiters = self.waiting.lock();
-        for (waiting, _) in waiters.take_decided(|waiting| waiting.appends.last()?.outcome()) {
-            waiting.notify_or_wait(&mut waiters);
+        let decided = self.waiting.lock().take_decided(|waiting| waiting.appends.last()?.outcome());
+        for (waiting, _) in decided {
+            waiting.notify_or_wait(&self.waiting);
         }
     }
 }
