@@ -4,16 +4,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::threads::{Condvar, Mutex, Sender, channel, sleep, uptime};
+use host::threads::{Condvar, Mutex, Sender, channel, uptime};
 
 use super::wipes::WipeSchedule;
 use super::{Context, Member};
 use crate::error::StorageError;
 use crate::pacing::{RingFill, WriteThrottle};
-
-/// For each log of the directory, the callers of a shared checkpoint gather this long. Listing it takes about 1 µs.
-const GATHERING_PER_LOG: Duration = Duration::from_micros(10);
-const GATHERING_MAX: Duration = Duration::from_secs(1);
 
 /// Receives the result of a checkpoint.
 pub(crate) type CheckpointWaiter = Sender<Result<(), StorageError>>;
@@ -47,8 +43,6 @@ pub(crate) struct Todo<L> {
     /// The disk was full and may have free space now.
     pub(crate) disk_may_have_space: bool,
     pub(crate) waiters: Vec<CheckpointWaiter>,
-    /// When the callers of the next shared checkpoint request it, by [`uptime`].
-    gathering_end: Duration,
     pub(crate) wipes: WipeSchedule,
     /// The log directory has new or renamed entries that are not flushed.
     pub(crate) names_unsynced: bool,
@@ -68,7 +62,6 @@ impl<L> Default for Todo<L> {
             has_many_logs: false,
             disk_may_have_space: false,
             waiters: Vec::new(),
-            gathering_end: Duration::ZERO,
             wipes: WipeSchedule::default(),
             names_unsynced: false,
             stopping: false,
@@ -80,14 +73,6 @@ impl<L> Default for Todo<L> {
 impl<L> Todo<L> {
     pub(super) fn forbids_pauses(&self) -> bool {
         self.stopping || !self.waiters.is_empty() || !self.broken.is_empty()
-    }
-
-    /// Joins the callers of the next shared checkpoint, and returns the time until they request it.
-    fn gather(&mut self, now: Duration, log_count: usize) -> Duration {
-        if self.gathering_end <= now {
-            self.gathering_end = now + (GATHERING_PER_LOG * log_count as u32).min(GATHERING_MAX);
-        }
-        self.gathering_end - now
     }
 
     fn is_urgent(&self) -> bool {
@@ -251,14 +236,6 @@ impl<L> Work<L> {
 }
 
 impl<L: Member> Context<L> {
-    /// Waits a moment for other callers, and then for a checkpoint. Each checkpoint lists all logs, so one for each log
-    /// would take quadratic time.
-    pub(crate) fn share_checkpoint(&self) -> Result<(), StorageError> {
-        let log_count = self.logs.read().len();
-        sleep(self.work.with(|todo| todo.gather(uptime(), log_count)));
-        self.work.checkpoint_and_wait()
-    }
-
     /// Returns the size of the next flushed chunk of a segment, or `None` if there is no time for such flushes.
     pub(crate) fn chunk_bytes(&self, throttle: &WriteThrottle) -> Option<usize> {
         let bytes = throttle.chunk_bytes()?;
@@ -282,20 +259,5 @@ impl<L: Member> Context<L> {
         if !pause.is_zero() && self.journal.failure().is_none() {
             self.work.pause_unless_urgent(pause);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_callers_of_a_shared_checkpoint_gather_longer_among_more_logs() {
-        let mut todo = Todo::<()>::default();
-        let mut wait_ms = |now_ms, log_count| todo.gather(Duration::from_millis(now_ms), log_count).as_millis();
-
-        assert_eq!(wait_ms(0, 10), 0);
-        assert_eq!([wait_ms(1, 10_000), wait_ms(31, 20_000), wait_ms(101, 20_000)], [100, 70, 200]);
-        assert_eq!(wait_ms(500, 1_000_000), 1_000);
     }
 }

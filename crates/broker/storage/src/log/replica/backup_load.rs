@@ -88,7 +88,7 @@ impl Log {
         }
 
         let end_offset = self.log_end_offset();
-        self.state.context.share_checkpoint()?;
+        self.state.context.work.checkpoint_and_wait()?;
         self.set_producers(&mut self.writer.lock(), Producers::from_snapshot(&producers));
         self.begin_empty_segment(end_offset)?;
         self.segments.store_producers(&snapshot_path(self.segments.partition_dir(), end_offset), producers)
@@ -100,7 +100,7 @@ impl Log {
     /// A refusal or a disk error. The log stays half-loaded.
     pub fn finish_load(&self) -> Result<(), StorageError> {
         if !self.is_empty() {
-            self.state.context.share_checkpoint()?;
+            self.state.context.work.checkpoint_and_wait()?;
         }
         self.segments.remove_file(&self.dir().join(names::BACKUP_LOADING))?;
         self.state.status.set_half_loaded(false);

@@ -21,6 +21,7 @@ use storage::{AppendError, Log, StorageError};
 use store::StoreError;
 use tokio::sync::{Semaphore, mpsc};
 
+use super::gathering::Gathering;
 use super::replica::{StartingReplica, save_replaced, standing_of, survives_loss};
 use super::tier_end::find_manifest;
 use crate::log_dirs::directories::OpenDirectory;
@@ -163,6 +164,7 @@ pub(super) struct BackupLoader {
     node: Arc<Node>,
     tier: Arc<Tier>,
     attempts: Semaphore,
+    gathering: Gathering,
     /// Limits the downloads of records, and so their memory.
     turns: Semaphore,
     /// The running attempts, each with the size of its copy in bytes.
@@ -172,8 +174,15 @@ pub(super) struct BackupLoader {
 impl BackupLoader {
     pub(super) fn new(node: &Arc<Node>, tier: &Arc<Tier>) -> BackupLoader {
         let turns = Semaphore::new((node.memory.tier_bytes / (3 * CHUNKS_MAX * CHUNK_BYTES)).max(1));
-        let attempts = Semaphore::new(ATTEMPTS_MAX);
-        BackupLoader { node: Arc::clone(node), tier: Arc::clone(tier), attempts, turns, running: Mutex::default() }
+        BackupLoader {
+            node: Arc::clone(node),
+            tier: Arc::clone(tier),
+            attempts: Semaphore::new(ATTEMPTS_MAX),
+            // The other half can download meanwhile.
+            gathering: Gathering::new(ATTEMPTS_MAX / 2),
+            turns,
+            running: Mutex::default(),
+        }
     }
 
     /// Tries to complete a load. `begun` names the manifest whose first records an earlier attempt has left in the log.
@@ -226,6 +235,7 @@ impl BackupLoader {
             load.append(vec![end_of_gap(&TierPointer { end, ..pointer.clone() }, pointer.end)], Arc::default()).await?;
         }
         if end <= pointer.end {
+            self.gather(load).await;
             load.on_disk(|load| Ok(load.log.set_loaded_producers(producers)?)).await?;
         }
 
@@ -238,7 +248,15 @@ impl BackupLoader {
         if load.on_disk(move |load| Ok(standing_of(&load.log, &loaded)?)).await? != Standing::Continues {
             return Err(LoadError::Damaged(folder.key(&pointer.manifest)));
         }
+        self.gather(load).await;
         Ok(load.on_disk(BackupLoad::finish).await?)
+    }
+
+    /// Precedes a step that waits for a checkpoint if the log has records.
+    async fn gather(&self, load: &BackupLoad) {
+        if load.log.size_bytes() > 0 {
+            self.gathering.join(load.directory.dir.log_count()).await;
+        }
     }
 
     async fn begin(&self, load: &Arc<BackupLoad>, start: i64, objects: &[TierObject]) -> Result<(), LoadError> {

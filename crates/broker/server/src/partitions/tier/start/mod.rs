@@ -10,9 +10,11 @@
 //! | `replica` | what a start reads from a log, and changes in it |
 //! | `loader` | the task that answers the publisher's requests |
 //! | `backup_load` | fills a log with the copy of its partition |
+//! | `gathering` | lets loads share their checkpoints |
 //! | `tier_end` | reads the state at the tier's end |
 
 mod backup_load;
+mod gathering;
 pub(crate) mod loader;
 mod replica;
 mod tier_end;
