@@ -100,7 +100,7 @@ def test_a_restore_names_expired_records_and_differing_acls(cluster):
     (erasure_id,) = erase_offsets(node, "new", [3])
     topic.delete()
     cluster.yeoul("backup", "purge", "--topic", "new", "--execute")
-    assert "keeps a deleted topic" in tier_of(node, erasure_id)["obstacle"], (
+    assert "keeps the deleted topic old" in tier_of(node, erasure_id)["obstacle"], (
         "the erasure ignores the copy under the old name"
     )
 

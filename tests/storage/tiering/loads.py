@@ -84,6 +84,7 @@ def test_an_only_replica_with_a_new_disk_loads_objects_and_tail_backups(cluster)
     elect_empty_replicas(cluster)
 
     small.add(1).check_records()
+    cluster.until(lambda: cluster[2].log.read_text().count("has loaded its backup") >= 3, "all three logs are loaded")
     assert topic.write("once", producer=(4711, 0, 0)) == [20]
     assert topic.add(1).check_records(5).offset(EARLIEST) == 5
     assert table.offset(LATEST) == 905
