@@ -86,10 +86,15 @@ def is_due(test: pytest.Item) -> bool:
     return NIGHTLY or not test.get_closest_marker("nightly")
 
 
+def kind_of(test: pytest.Item) -> str:
+    """The broker of a test. A suite can choose it with the parameter `kind`."""
+    is_for_kafka = hasattr(test, "callspec") and test.callspec.params.get("kind") == "apache-kafka"
+    return "apache-kafka" if is_for_kafka else default_kind()
+
+
 def selection(config: pytest.Config, tests: list[pytest.Item]) -> set[pytest.Item]:
     """The tests that the command line asks for, before pytest applies `-k` and `-m`."""
-    if default_kind() != "yeoul":
-        tests = [test for test in tests if not test.get_closest_marker("yeoul_only")]
+    tests = [test for test in tests if kind_of(test) == "yeoul" or not test.get_closest_marker("yeoul_only")]
 
     words = [word for option in config.getoption("only") for word in option.split(",")]
     if words:
