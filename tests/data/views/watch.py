@@ -463,7 +463,8 @@ def test_each_watch_of_a_burst_gets_its_values_or_is_told_to_return(own_cluster)
     with contextlib.ExitStack() as stack:
         while (stream := stack.enter_context(Stream(own_cluster[1], "heavy"))).response.status == 200:
             assert stream.next()[0] == "reset"
-        assert (stream.response.status, b"too many watches" in stream.response.read()) == (503, True)
+        assert stream.response.status == 503
+        assert "too many watches" in json.load(stream.response)["message"]
 
         continued = stack.enter_context(Stream(own_cluster[1], "heavy", last_id="old"))
         assert "too many watches" in continued.read()["message"]

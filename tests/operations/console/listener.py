@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import json
 import re
 import socket
 import ssl
@@ -94,16 +95,26 @@ def test_the_compose_example_has_a_login(tmp_path):
         Browser(SimpleNamespace(http_port=port + 3)).sign_in("admin", "CHOOSE-ONE").api("/changes")
 
 
-def open_post(broker, length=100, body=""):
+def open_post(broker, length=100, body="", path="/login"):
     """A connection whose request announces `length` bytes. Without `body`, it never sends them."""
     connection = socket.create_connection(("127.0.0.1", broker.http_port), timeout=SECONDS_MAX)
-    connection.sendall(f"POST /login HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}".encode())
+    connection.sendall(f"POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}".encode())
     return contextlib.closing(connection)
 
 
 def post_status(broker):
     with open_post(broker, 1, "x") as connection:
         return connection.recv(100).split()[1]
+
+
+def test_the_api_refuses_a_large_body_in_json(broker):
+    with open_post(broker, 5 << 20, path="/api/v1/topics") as large, http.client.HTTPResponse(large) as response:
+        response.begin()
+        assert (response.status, response.headers["Content-Type"]) == (413, "application/json")
+        assert json.load(response) == {
+            "error": "PAYLOAD_TOO_LARGE",
+            "message": "The body of the request exceeds 4 MiB.",
+        }
 
 
 def test_a_flood_leaves_room_for_metrics(broker):

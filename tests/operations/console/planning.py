@@ -123,6 +123,15 @@ def test_yeoul_plan_measures_a_cluster(broker):
     print(f"{write:.2f} MiB/s")
 
 
+def test_a_zone_of_witnesses_has_the_same_name_in_each_plan(broker):
+    two_replicas = plan("--write", "10MiB/s", "--replicas", 2)
+    assert "in 2 zones + witness" in two_replicas and "AWS in 3 zones" not in two_replicas, two_replicas
+    assert "also prices 2 zones with a witness" in plan("--write", "10MiB/s", "--zones", 2)
+
+    browser = Browser(broker)
+    browser.submit(browser.get("/plan"), "Compare costs", replicas="2", zones="4").says("3 zones + witness")
+
+
 def test_plan_draws_each_choice_and_agrees_with_yeoul_plan(broker):
     browser = Browser(broker)
     answer = browser.submit(browser.get("/plan"), "Compare costs", retention="72").says(

@@ -155,9 +155,14 @@ impl Workload {
         self.replicas == 2
     }
 
-    /// Returns the zones with brokers and clients. From three zones on, the witnesses have their own.
+    /// Whether one of the zones has only the witnesses.
+    pub fn has_witness_zone(&self) -> bool {
+        self.has_witness() && self.zones >= 3
+    }
+
+    /// Returns the zones with brokers and clients.
     pub fn broker_zones(&self) -> u32 {
-        self.zones - u32::from(self.has_witness() && self.zones >= 3)
+        self.zones - u32::from(self.has_witness_zone())
     }
 
     pub(crate) fn partition_replicas(&self) -> f64 {

@@ -144,10 +144,14 @@ fn dollars(cx: &Context, amount: f64) -> String {
 
 fn title(cx: &Context, estimate: &Estimate) -> Html {
     let title = match estimate.choice {
-        Choice::Cloud | Choice::CloudTiered | Choice::CloudOneZone => {
-            tn!(cx, estimate.workload.zones, "Yeoul on AWS in {n} zone", "Yeoul on AWS in {n} zones")
+        Choice::Cloud | Choice::CloudTiered | Choice::CloudWitnesses | Choice::CloudOneZone => {
+            let zones = estimate.workload.broker_zones();
+            if estimate.workload.has_witness_zone() {
+                t!(cx, "Yeoul on AWS in {n} zones + witness", n = cx.count(zones))
+            } else {
+                tn!(cx, zones, "Yeoul on AWS in {n} zone", "Yeoul on AWS in {n} zones")
+            }
         }
-        Choice::CloudWitnesses => t!(cx, "Yeoul on AWS in 2 zones + witness"),
         Choice::MskStandard => html! { "Amazon MSK Standard" },
         Choice::MskExpress => html! { "Amazon MSK Express" },
         Choice::OwnServers => t!(cx, "Yeoul on own servers"),
@@ -212,7 +216,7 @@ fn estimates(cx: &Context, plan: &Plan) -> Html {
                     li { (t!(cx, "The tiered rows keep up to {hours} hours on the brokers' disks. A local retention sets that time, and gives one zone and MSK Standard a tier too.", hours = plan::DEFAULT_LOCAL_HOURS)) }
                 }
                 @if plan.lacks_redundancy() { li { (t!(cx, "With fewer than 3 replicas and no witness, a failed broker stops writes or puts records at risk. A witness needs 2 replicas, and a disk for the whole outage.")) } }
-                @if plan.workload.zones == 2 { li { (t!(cx, "The controllers need a third zone to survive the loss of any zone. No total includes it.")) } }
+                @if plan.workload.zones == 2 { li { (t!(cx, "The controllers need a third zone to survive the loss of any zone. No total includes it. A plan for 3 zones also prices 2 zones with a witness.")) } }
                 li { (t!(cx, "Neither one zone nor own servers at one site survive the loss of a building. Amazon MSK always has 3 replicas in 3 zones here.")) }
             }
         }

@@ -53,10 +53,11 @@ fn dollars(amount: f64) -> String {
 
 fn name(estimate: &Estimate) -> String {
     let name = match estimate.choice {
-        Choice::Cloud | Choice::CloudTiered | Choice::CloudOneZone => {
-            format!("Yeoul on AWS in {}", counted(estimate.workload.zones as usize, "zone"))
+        Choice::Cloud | Choice::CloudTiered | Choice::CloudWitnesses | Choice::CloudOneZone => {
+            let zones = counted(estimate.workload.broker_zones() as usize, "zone");
+            let witness = if estimate.workload.has_witness_zone() { " + witness" } else { "" };
+            format!("Yeoul on AWS in {zones}{witness}")
         }
-        Choice::CloudWitnesses => "Yeoul on AWS in 2 zones + witness".to_owned(),
         Choice::MskStandard => "Amazon MSK Standard".to_owned(),
         Choice::MskExpress => "Amazon MSK Express".to_owned(),
         Choice::OwnServers => "Yeoul on own servers".to_owned(),
@@ -162,7 +163,10 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
             }),
             "Some choices have more brokers than the partitions have replicas, so they cannot share the load. Raise --partitions.",
         ),
-        (it.zones == 2, "The controllers need a third zone to survive the loss of any zone. No total includes it."),
+        (
+            it.zones == 2,
+            "The controllers need a third zone to survive the loss of any zone. No total includes it. A plan for 3 zones also prices 2 zones with a witness.",
+        ),
         (
             plan.lacks_redundancy(),
             "With fewer than 3 replicas and no witness, a failed broker stops writes or puts records at risk. A witness needs 2 replicas, and a disk for the whole outage.",

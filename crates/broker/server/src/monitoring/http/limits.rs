@@ -9,9 +9,9 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
-use axum::http::{Method, StatusCode, header};
+use axum::http::{Method, header};
 use axum::middleware::map_response;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use host::threads::Mutex;
@@ -20,6 +20,7 @@ use hyper_util::service::TowerToHyperService;
 use quota::StateLimit;
 use tokio::sync::Semaphore;
 
+use super::refusal::Refusal;
 use super::serve::holding;
 use crate::monitoring::inspection::{CLIENT_ID, HttpPeer, Viewer};
 use crate::node::broker_channel::WATCHES_MAX;
@@ -138,40 +139,45 @@ pub(super) fn with_console(routes: Router, console: Router, connections_max: usi
 }
 
 async fn respond(console: Arc<Console>, request: Request) -> Response {
-    if is_lookup_or_put(request.method(), request.uri().path()) {
-        return look_up(&console, request).await;
-    }
+    let is_api = request.uri().path().starts_with("/api/");
+    let handled = if is_lookup_or_put(request.method(), request.uri().path()) {
+        look_up(&console, request).await
+    } else {
+        handle_in_turn(&console, request).await
+    };
+    handled.unwrap_or_else(if is_api { Refusal::into_json } else { Refusal::into_text })
+}
+
+async fn handle_in_turn(console: &Console, request: Request) -> Result<Response, Refusal> {
     let Ok(place) = Arc::clone(&console.requests).try_acquire_owned() else {
-        return busy();
+        return Err(Refusal::Busy);
     };
     if request.body().size_hint().lower() > BODY_BYTES_MAX as u64 {
-        return refusal(StatusCode::PAYLOAD_TOO_LARGE, "The body of the request exceeds 4 MiB.");
+        return Err(Refusal::LargeBody);
     }
     let sender = if request.body().is_end_stream() { None } else { request.extensions().get::<HttpPeer>() };
     let upload = sender.map(|peer| console.uploads.admit(peer.address.ip()));
     if upload == Some(None) {
-        return busy();
+        return Err(Refusal::Busy);
     }
 
     let is_read = request.method().is_safe();
     let Ok(mut response) = in_turns(console.routes.call(request.map(limited)), &console.turns).await;
     if let Some(watched) = response.extensions_mut().remove() {
-        return watch(&console, watched, response);
+        return watch(console, watched, response);
     }
-    holding(counted(response, &console.unsent, COUNTED_BYTES_MIN, is_read), place)
+    Ok(holding(counted(response, &console.unsent, COUNTED_BYTES_MIN, is_read)?, place))
 }
 
 /// A watch stays open, so it leaves the few places of pages. It takes one of the connections of lookups.
-fn watch(console: &Console, Watched { viewer, first_bytes, no_room }: Watched, response: Response) -> Response {
+fn watch(console: &Console, watched: Watched, response: Response) -> Result<Response, Refusal> {
+    let Watched { viewer, first_bytes, no_room } = watched;
     let address = viewer.address.ip();
     let of_address = console.lookups_by_address.admit(address.to_string().into());
     let of_principal = console.watches.admit(holder(&viewer.principal, address, CLIENT_ID));
     let of_principal = of_principal.and_then(|mut lease| lease.grow_to(first_bytes).then_some(lease));
     let Some((of_address, mut of_principal)) = of_address.zip(of_principal) else {
-        return refusal(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "The broker has too many watches. Close some, or use another.",
-        );
+        return Err(Refusal::TooManyWatches);
     };
 
     let fit = move |has_room: &mut bool, event: Result<Bytes, axum::Error>| {
@@ -180,7 +186,7 @@ fn watch(console: &Console, Watched { viewer, first_bytes, no_room }: Watched, r
         ready(is_open.then(|| if *has_room { event } else { Ok(no_room.clone()) }))
     };
     let counted = response.map(|body| Body::from_stream(body.into_data_stream().scan(true, fit)));
-    holding(counted, of_address)
+    Ok(holding(counted, of_address))
 }
 
 /// A comma marks a name that the console has to search for.
@@ -195,10 +201,10 @@ fn is_lookup_or_put(method: &Method, path: &str) -> bool {
 }
 
 /// A lookup or a put takes no turn, so no page delays it. Its handler moves all long work to other threads.
-async fn look_up(console: &Console, mut request: Request) -> Response {
+async fn look_up(console: &Console, mut request: Request) -> Result<Response, Refusal> {
     let address = request.extensions().get::<HttpPeer>().map(|peer| peer.address.ip().to_string());
     let Some(of_address) = console.lookups_by_address.admit(address.unwrap_or_default().into()) else {
-        return busy();
+        return Err(Refusal::Busy);
     };
 
     let place = LookupPlace { shares: console.lookups.clone(), lease: Arc::default() };
@@ -210,30 +216,40 @@ async fn look_up(console: &Console, mut request: Request) -> Response {
         && let Some(len) = response.body().size_hint().exact().filter(|len| *len >= CHUNK_BYTES as u64)
     {
         if !lease.grow_to(len as usize) {
-            return busy();
+            return Err(Refusal::Busy);
         }
         response.headers_mut().insert(header::CONTENT_LENGTH, len.into());
         response = response.map(in_chunks);
     }
-    holding(response, (of_address, of_principal))
+    Ok(holding(response, (of_address, of_principal)))
 }
 
 /// Gives the responses of these routes their own limit, so that no page of the console can block them.
 pub(super) fn with_counted_responses<S: Clone + Send + Sync + 'static>(routes: Router<S>) -> Router<S> {
     let unsent = Arc::new(Semaphore::new(UNSENT_BYTES_MAX));
-    routes.route_layer(map_response(move |response: Response| ready(counted(response, &unsent, CHUNK_BYTES, true))))
+    let count = move |response: Response| {
+        ready(counted(response, &unsent, CHUNK_BYTES, true).unwrap_or_else(Refusal::into_text))
+    };
+    routes.route_layer(map_response(count))
 }
 
 /// Counts a large response until the client has received it, so that slow clients cannot fill the memory.
-fn counted(mut response: Response, unsent: &Arc<Semaphore>, bytes_min: usize, is_read: bool) -> Response {
-    let Some(len) = response.body().size_hint().exact().filter(|len| *len >= bytes_min as u64) else { return response };
+fn counted(
+    mut response: Response,
+    unsent: &Arc<Semaphore>,
+    bytes_min: usize,
+    is_read: bool,
+) -> Result<Response, Refusal> {
+    let Some(len) = response.body().size_hint().exact().filter(|len| *len >= bytes_min as u64) else {
+        return Ok(response);
+    };
     let permits = Arc::clone(unsent).try_acquire_many_owned(u32::try_from(len).unwrap_or(u32::MAX));
     // The client must learn of a completed change.
     if permits.is_err() && (is_read || !response.status().is_success()) {
-        return busy();
+        return Err(Refusal::Busy);
     }
     response.headers_mut().insert(header::CONTENT_LENGTH, len.into());
-    holding(response.map(in_chunks), permits)
+    Ok(holding(response.map(in_chunks), permits))
 }
 
 /// Each chunk is a copy, because a slice of the last one would keep the whole body in memory.
@@ -244,21 +260,6 @@ pub(super) fn in_chunks(body: Body) -> Body {
         futures::stream::iter(std::iter::from_fn(next).map(Ok::<_, axum::Error>))
     };
     Body::from_stream(body.into_data_stream().map_ok(chunks).try_flatten())
-}
-
-fn busy() -> Response {
-    let reason =
-        "The broker has too many requests or too large responses. Try again in a second, or with a smaller limit.";
-    ([(header::RETRY_AFTER, "1")], refusal(StatusCode::SERVICE_UNAVAILABLE, reason)).into_response()
-}
-
-fn refusal(status: StatusCode, reason: &str) -> Response {
-    let headers = [
-        (header::CONNECTION, "close"),
-        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        (header::CONTENT_SECURITY_POLICY, "default-src 'none'; frame-ancestors 'none'"),
-    ];
-    (status, headers, format!("{reason}\n")).into_response()
 }
 
 /// The handler reads the body only after the login, so the limits must travel with it.
@@ -299,8 +300,10 @@ mod tests {
     #[tokio::test]
     async fn a_large_response_is_rejected_until_earlier_responses_are_sent() {
         let unsent = Arc::new(Semaphore::new(3 << 20));
-        let answer =
-            |len: usize, is_read| counted(Response::new(vec![7; len].into()), &unsent, COUNTED_BYTES_MIN, is_read);
+        let answer = |len: usize, is_read| {
+            counted(Response::new(vec![7; len].into()), &unsent, COUNTED_BYTES_MIN, is_read)
+                .unwrap_or_else(Refusal::into_text)
+        };
         let first = answer((2 << 20) + 1, true);
         let statuses = [answer(2 << 20, true), answer(2 << 20, false), answer(1000, true)].map(|it| it.status());
         assert_eq!(statuses, [503, 200, 200]);

@@ -13,6 +13,7 @@
 
 mod exposure;
 mod limits;
+mod refusal;
 pub(crate) mod registry;
 mod routes;
 mod serve;
