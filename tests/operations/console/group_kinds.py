@@ -79,11 +79,13 @@ def test_a_streams_group_shows_its_tasks_partitions_and_its_lag_and_can_be_reset
     raw.start_offsets("sorters", "orders", [4, 9])
     browser.get("/groups").says("counter streams group", "sorters share group")
 
+    # The member has also got two empty partitions. Their leader answers only after it has opened the new logs.
+    starts = {("counter-words-repartition", 0): 0, ("counter-words-repartition", 1): 0}
+    wait_until(lambda: starts.items() <= raw.offsets("counter").items(), SECONDS_MAX, "the group has its start offsets")
+
     browser.api("/groups/counter/reset", "POST", {"to": "oldest"}, 409)
     raw.leave_streams("counter", "first")
     browser.api("/groups/counter/reset", "POST", {"to": "oldest"})
-    # The member has also got two empty partitions.
-    starts = {("counter-words-repartition", 0): 0, ("counter-words-repartition", 1): 0}
     assert raw.offsets("counter") == {("orders", 0): 0, ("orders", 1): 0} | starts
 
     run_command(command_of(browser.get("/groups/counter/reset?to=newest")))
