@@ -120,7 +120,8 @@ def compile_simulation(folder):
     done = subprocess.run(
         [*command, "--message-format=json-render-diagnostics"],
         cwd=folder.source,
-        env=folder.environment(),
+        # With this variable, Cargo builds nothing incrementally. Without it, the build would differ from CI's.
+        env=folder.environment() | {"CI": "true"},
         stdout=subprocess.PIPE,
     )
     if done.returncode != 0:
