@@ -84,8 +84,9 @@ READING = [
         "--reset-offsets --group nobody --all-topics --to-earliest --dry-run",
         f"--reset-offsets --group {CLASSIC} --topic {TOPIC} --to-earliest --execute",
         *[f"--delete-offsets --group {group} --topic {TOPIC}" for group in (WORKERS, "nobody", CLASSIC)],
-        f"--delete --group {WORKERS} --group {CLASSIC} --group nobody",
     ),
+    # Kafka's tool prints a copy of a hash map, whose order depends on the version of Java.
+    *share(f"--delete --group {WORKERS} --group {CLASSIC} --group nobody", shuffled=True),
     *streams(
         "--list",
         "--list --state stable,empty",
@@ -286,6 +287,19 @@ class GroupKinds:
         for name, text in files.items():
             (self.commands.home / name).write_text(text)
 
+    def recreate_changing_groups(self):
+        for group in (SHARED, APP):
+            self.raw.delete(group)
+        self.raw.start_offsets(SHARED, TOPIC, OFFSETS)
+
+        # Apache Kafka's coordinator can learn late that a tool has deleted the topics. Until then, it creates none.
+        def has_internal_topics():
+            self.raw.streams_member(APP, "stopped", TOPIC)
+            return f"{APP}-words-repartition" in self.raw.topics()
+
+        wait_until(has_internal_topics, SECONDS_MAX, f"{APP} has its internal topics")
+        self.raw.stopped_application(APP, TOPIC, OFFSETS)
+
     def state(self):
         return self.raw.groups(), self.raw.offsets(SHARED), self.raw.offsets(APP), self.raw.topics()
 
@@ -337,10 +351,7 @@ def test_invalid_calls(commands, case):
 def test_calls_that_change_a_group(kinds, case):
     results = []
     for me in ("kafka", "yeoul"):
-        for group in (SHARED, APP):
-            kinds.raw.delete(group)
-        kinds.raw.start_offsets(SHARED, TOPIC, OFFSETS)
-        kinds.raw.stopped_application(APP, TOPIC, OFFSETS)
+        kinds.recreate_changing_groups()
         before = kinds.state()
         ((_, (code, out, _)),) = kinds.commands.answers(case, [me])
         results.append((code, out, kinds.settled_state()))

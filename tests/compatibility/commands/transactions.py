@@ -196,6 +196,10 @@ class Transactions:
         for me in ("kafka", "yeoul"):
             self.hang(f"hanging-{me}", 1, 5001, 3, hours_ago)
             self.hang(f"hanging-{me}", 0, 5002, 0, hours_ago)
+        wait_until(self.has_written_markers, SECONDS_MAX, "both transactions are complete")
+
+    def has_written_markers(self):
+        return "Prepare" not in yeoul("transactions", "--bootstrap-server", self.broker.bootstrap, "list").stdout
 
     def producer(self, name):
         producer = Producer(

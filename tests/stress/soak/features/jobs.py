@@ -112,8 +112,15 @@ class Worker:
         assert number not in self.accepted, f"job {number} returns, although the broker has confirmed its acceptance"
 
         if due_at := self.due_at.pop(number, None):
-            assert now >= due_at - ROUNDING_SECONDS, f"the retry of job {number} is {due_at - now:.3f} s early"
+            # A new leader counts the wait from its election, and the former leader can confirm a release after that.
+            is_in_time = now >= due_at - ROUNDING_SECONDS or self.has_new_leader(job)
+            assert is_in_time, f"the retry of job {number} is {due_at - now:.3f} s early"
             self.counts["jobs that have waited"] += 1
+
+    def has_new_leader(self, job):
+        """Whether a broker knows of an election since the job was written."""
+        views = filter(None, (node.partitions(JOBS) for node in self.cluster.running_brokers()))
+        return any(view[JOBS, job.partition()].epoch > job.leader_epoch() for view in views)
 
     def note_confirmed(self, job, sent_at):
         number = int(job.value())
