@@ -27,6 +27,8 @@ CONVERTER_JARS = {
     r"protobuf-java-(util-)?3|gson",
     "apicurio": r"apicurio|avro|commons-compress|.*kiota|std-uri|vertx-|netty-.*-4\.1\.1\d\d|opentelemetry-(api|context|common)",
 }
+# Newer versions also need the parent POM of `SERVER`, which a mirror of Maven Central can lack.
+COPY_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:2.8:copy"
 SECONDS_MAX = 300
 # Logical decoding, and no flushes.
 TEST_FLAGS = ("-F", "--wal_level=logical", "--max_replication_slots=30", "--max_wal_senders=30")
@@ -35,7 +37,7 @@ TEST_FLAGS = ("-F", "--wal_level=logical", "--max_replication_slots=30", "--max_
 def download(artifact: str, folder: Path | str) -> None:
     """Copies an artifact of Maven into an existing folder."""
     subprocess.run(
-        ["mvn", "-q", "-B", "dependency:copy", f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"],
+        ["mvn", "-q", "-B", COPY_GOAL, f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"],
         check=True,
         cwd=folder,
     )

@@ -121,16 +121,13 @@ def test_spark_reads_each_flight_once_and_nested_columns(broker, lake, crashes):
         lake.complete("t-columns")
 
     with lake_engines.session(broker, lake) as spark:
-        totals = spark.execute(TOTALS.format("_kafka_partition", "lake.topics.flights")).first()
+        totals = spark.sql(TOTALS.format("_kafka_partition", "lake.topics.flights")).first()
         assert tuple(totals) == crashes.totals
 
         last = crashes.flights[-1]
-        row = spark.execute(f"select * from lake.topics.flights where id = {last['id']}").first().asDict()
+        row = spark.sql(f"select * from lake.topics.flights where id = {last['id']}").first().asDict()
         assert {name: row[name] for name in last} == last
-        assert (
-            spark.execute("select count(distinct _value) from lake.topics.`flights.errors`").first()[0]
-            == crashes.broken
-        )
+        assert spark.sql("select count(distinct _value) from lake.topics.`flights.errors`").first()[0] == crashes.broken
 
-        nested = spark.execute("select * from lake.topics.`t-columns` order by _offset").collect()
+        nested = spark.sql("select * from lake.topics.`t-columns` order by _offset").collect()
         assert [row.legs and row.legs[0].km for row in nested] == [None, 1.5, None]
