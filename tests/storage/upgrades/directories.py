@@ -15,6 +15,7 @@ from tests.storage.upgrades.contents import PROPERTIES, Contents
 DIGESTS = {
     "d6339ccc": "50c07fc0e3321476a74092bfcd5c0e4e134051fe289b50ed10ae52d8598014fe",
     "bbd65005": "9b283f3a1c63141634615579776f66127b3f36e00328219b9f1b80622d460fef",
+    "3080dee4": "12e6ec40cd213dea6edfd59d5364068ceb14413b25cfad4117144978b4f6e48c",
 }
 
 

@@ -1,6 +1,6 @@
 """Keeps a log directory with its store and its tables. They have a tiered topic, a backup with a restore point, schemas and erasures.
 
-dispatch.py adds puts and a waiting job.
+dispatch.py adds puts and a waiting job, and ledger.py adds an id, a hold and a view.
 """
 
 import contextlib
@@ -21,6 +21,7 @@ from tests.harness.registries import add_registry, avro, record
 from tests.harness.tier.clusters import Directory, TieredCluster, single_node
 from tests.harness.tier.histories import TIERED
 from tests.harness.tier.restores import PROPERTIES, is_consistent, restore
+from tests.storage.upgrades import ledger
 from tests.storage.upgrades.archives import VERSIONS, pack, unpack
 from tests.storage.upgrades.dispatch import JOBS, SHELF, Dispatch
 
@@ -61,8 +62,8 @@ class Shop:
 
     def erase(self, key):
         """Returns when the log, the store and the tables have confirmed the erasures."""
-        self.cluster.yeoul("erase", "--all-topics", "--key", key, "--execute", "--wait")
-        for records in self.expected.values():
+        for topic, records in self.expected.items():
+            self.cluster.yeoul("erase", "--topic", topic, "--key", key, "--execute", "--wait")
             del records[key]
 
     def wait_for_tier(self):
@@ -149,7 +150,7 @@ def store(version):
 
         dispatch = Dispatch(cluster, {}, {})
         dispatch.create()
-        cluster.stop()
+        ledger.create_and_stop(cluster)
         # Files that their own version cannot restore would fail each later one.
         shop.check_restore(dispatch)
 
@@ -179,6 +180,8 @@ def test_the_program_restores_the_store_and_continues_it_and_the_tables(version)
                 if version == "bbd65005":
                     dispatch.start_ledger()
                 dispatch.continue_jobs()
+            if (shop.node.data / f"{ledger.LEDGER}-0").exists():
+                ledger.resume(shop.cluster)
 
             shop.erase("b")
             shop.continue_all(lake, "gh", "dy")
