@@ -6,18 +6,19 @@ import subprocess
 import tempfile
 import threading
 import time
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
 
+from tests.harness.bad_disks import frozen, on_own_disks
 from tests.harness.broker import Broker, java, yeoul_binary
 from tests.harness.checks import wait_until
 from tests.harness.clients.builds import built
 from tests.harness.clients.go_client import FOLDER as GO_FOLDER
-from tests.harness.clusters import Cluster
+from tests.harness.clusters import BROKER, CONTROLLER, Cluster
 from tests.harness.commands import yeoul
 from tests.harness.logs import spawn_logged
 
@@ -279,6 +280,47 @@ def test_a_member_that_had_an_empty_partition_skips_nothing_after_its_restart(br
         second = case.member(settings)
         until(lambda: second.values, "the member reads the record that arrived during its restart")
         assert second.values == [b"waiting"]
+
+
+@contextmanager
+def away_from_the_coordinator(home, name):
+    """Provides a case whose clients know only its coordinator, and the other broker. Each node has its own disk."""
+    properties = PROPERTIES | {"offsets.topic.num.partitions": 1, "broker.session.timeout.ms": SECONDS_MAX * 1000}
+    cluster = Cluster(home, (CONTROLLER, BROKER, BROKER), properties=properties)
+    with cluster, on_own_disks(cluster):
+        cluster.create_topic("__consumer_offsets", [[2]], {"cleanup.policy": "compact"})
+        with Case(cluster[2], name) as case:
+            yield case, cluster[3]
+
+
+def run_briefly(case, topic):
+    member = case.member({**CLASSIC, "auto.offset.reset": "latest"}, [topic])
+    until(lambda: member.partitions, "the member has the partition")
+    member.close()
+
+
+def has_start_offset(case, topic):
+    return case.outsider.committed([TopicPartition(topic, 0)], SECONDS_MAX)[0].offset == 0
+
+
+@pytest.mark.nightly
+def test_a_late_answer_of_the_leader_gives_a_start_offset_to_a_group_that_has_stopped(tmp_path):
+    with away_from_the_coordinator(tmp_path, "late") as (case, leader):
+        leader.cluster.create_topic("slow", [[leader.id]])
+        leader.pause()
+        run_briefly(case, "slow")
+        leader.resume()
+        until(lambda: has_start_offset(case, "slow"), "the group has a start offset")
+
+
+@pytest.mark.nightly
+def test_a_partition_whose_leader_cannot_create_it_yet_gets_a_start_offset(tmp_path):
+    with away_from_the_coordinator(tmp_path, "early") as (case, leader), frozen(leader):
+        topic = {"name": "new", "num_partitions": -1, "replication_factor": -1}
+        topic["assignments"] = [{"partition_index": 0, "broker_ids": [leader.id]}]
+        case.broker.ask("CreateTopics", 7, {"topics": [topic]})
+        run_briefly(case, "new")
+        until(lambda: has_start_offset(case, "new"), "the group has a start offset")
 
 
 @pytest.mark.nightly

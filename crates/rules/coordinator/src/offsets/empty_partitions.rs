@@ -10,13 +10,14 @@ use super::new_partitions::start_at;
 use crate::context::Context;
 use crate::{GroupCoordinatorState, GroupType, LiveGroups, Timer};
 
-/// The time until the coordinator asks a silent leader again. The leader of a new topic needs a moment to open its log.
+/// The time until the coordinator asks a silent leader again.
 const RETRY_MS: i64 = 1_000;
 
 impl GroupCoordinatorState {
     /// Returns the query for those partitions of a member that have no offset, if there are any.
     pub fn unstarted_partitions(&self, live: &LiveGroups, group_id: &str, member_id: &str) -> Option<LogQuery> {
-        self.start_query(group_id, &live.find(group_id)?.assignment_of(member_id, &self.catalog))
+        let assignment = live.find(group_id)?.assignment_of(member_id, &self.catalog);
+        self.start_query(group_id, partitions_of(&assignment))
     }
 
     /// Asks for the partitions of all members. That covers a failover, and partitions that have become empty.
@@ -29,19 +30,30 @@ impl GroupCoordinatorState {
 
         let members = group.summary(&self.catalog).members;
         let assignment = Vec::from_iter(members.into_iter().flat_map(|member| member.assignment));
-        context.ask_for_logs(self.start_query(group_id, &assignment));
+        context.ask_for_logs(self.start_query(group_id, partitions_of(&assignment)));
     }
 
-    fn start_query(&self, group_id: &str, assignment: &[(String, Vec<i32>)]) -> Option<LogQuery> {
+    /// Repeats the unanswered queries. Their member may have left, and still needs the offsets when it returns.
+    pub(crate) fn ask_silent_leaders(&self, live: &mut LiveGroups, group_id: &str, context: &mut Context) {
+        let unanswered = live.unanswered.remove(group_id).unwrap_or_default();
+        let topics = &self.catalog.image.topics;
+        let partitions = unanswered.iter().filter_map(|id| Some((&*topics.by_id(id.topic_id)?.name, id.partition)));
+        context.ask_for_logs(self.start_query(group_id, partitions));
+    }
+
+    fn start_query<'a>(&self, group_id: &str, partitions: impl Iterator<Item = (&'a str, i32)>) -> Option<LogQuery> {
         let saved = self.group(group_id)?;
-        let assigned = assignment.iter().flat_map(|(topic, numbers)| numbers.iter().map(|it| (topic.as_str(), *it)));
-        let unstarted = assigned.filter(|(topic, number)| !saved.has_offset(topic, *number));
+        let unstarted = partitions.filter(|(topic, number)| !saved.has_offset(topic, *number));
         LogQuery::new(group_id, Purpose::Start, unstarted, &self.catalog)
     }
 }
 
+fn partitions_of(assignment: &[(String, Vec<i32>)]) -> impl Iterator<Item = (&str, i32)> {
+    assignment.iter().flat_map(|(topic, numbers)| numbers.iter().map(|number| (topic.as_str(), *number)))
+}
+
 impl LiveGroups {
-    pub(super) fn start_empty_partitions(&self, report: &LogReport, context: &mut Context) {
+    pub(super) fn start_empty_partitions(&mut self, report: &LogReport, context: &mut Context) {
         let LogQuery { group_id, partitions, .. } = &report.query;
         if self.type_of(group_id).is_none_or(|group_type| group_type == GroupType::Share) {
             return;
@@ -58,7 +70,9 @@ impl LiveGroups {
             }
         }
 
-        if partitions.iter().any(|id| !report.logs.contains_key(id)) {
+        let silent = Vec::from_iter(partitions.iter().filter(|id| !report.logs.contains_key(id)));
+        if !silent.is_empty() {
+            self.unanswered.entry(group_id.clone()).or_default().extend(silent);
             context.set_timer(Timer::Unstarted { group: group_id.clone() }, RETRY_MS);
         }
     }

@@ -62,6 +62,12 @@ impl LogQuery {
         let partitions = Vec::from_iter(partitions.filter_map(|(topic, number)| catalog.partition_id(topic, number)));
         (!partitions.is_empty()).then(|| LogQuery { group_id: group_id.into(), purpose, partitions })
     }
+
+    /// Returns the same query for some of its partitions.
+    #[must_use]
+    pub fn for_partitions(&self, partitions: Vec<PartitionId>) -> LogQuery {
+        LogQuery { group_id: Arc::clone(&self.group_id), purpose: self.purpose, partitions }
+    }
 }
 
 impl LogReport {

@@ -2,16 +2,16 @@
 
 mod errors;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config::BrokerConfig;
 use coordinator_runtime::{Decision, Now, ReplicatedState, Token};
 use metadata::Image;
-use protocol::ErrorCode;
 use protocol::messages::{
     GroupMetadataValue, HeartbeatRequest, HeartbeatResponse, LeaveGroupRequest, SyncGroupRequest,
 };
+use protocol::{ErrorCode, PartitionId};
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 pub(crate) use errors::{deletion, of_append};
@@ -88,6 +88,8 @@ pub struct LiveGroups {
     pub(crate) logged_denials: LoggedDenials,
     /// For groups with only start offsets: when a check first found records behind them, in milliseconds since 1970.
     pub(crate) records_seen_ms: BTreeMap<Arc<str>, i64>,
+    /// For groups with a [`Timer::Unstarted`]: the partitions whose leader has not answered.
+    pub(crate) unanswered: BTreeMap<Arc<str>, BTreeSet<PartitionId>>,
     /// When this coordinator took over, in milliseconds since 1970.
     pub(crate) loaded_ms: i64,
     /// The broker takes these notes after each input.
@@ -124,7 +126,7 @@ pub enum Timer {
         /// The group id.
         group: Arc<str>,
     },
-    /// The next query for the assigned partitions without an offset, after a leader has not answered.
+    /// The next query for the partitions without an offset whose leader has not answered.
     Unstarted {
         /// The group id.
         group: Arc<str>,
@@ -500,7 +502,7 @@ impl ReplicatedState for GroupCoordinatorState {
                 }
             }
             Timer::Collision { group } => live.review_collision(group, &mut context),
-            Timer::Unstarted { group } => self.ask_for_unstarted(live, group, &mut context),
+            Timer::Unstarted { group } => self.ask_silent_leaders(live, group, &mut context),
             Timer::Retention => self.expire_offsets(live, &mut context),
         }
 

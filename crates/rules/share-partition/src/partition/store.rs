@@ -47,8 +47,8 @@ impl SharePartition {
     /// Continues from the stored state. The batches ascend.
     /// Offsets between them were never acknowledged, and are available.
     ///
-    /// The waits of failed records begin at `elected_ms`, the uptime at which this leader has taken over. No earlier
-    /// leader has released a record later, so no retry comes early.
+    /// The waits of failed records begin at `elected_ms`, the uptime at which this leader has taken over. Only a
+    /// former leader that has not yet learned of the election can release a record later, whose retry then comes early.
     pub fn restore(start_offset: i64, batches: &[StateBatch], settings: &Settings, elected_ms: i64) -> SharePartition {
         let mut partition = SharePartition::new(start_offset);
         for batch in batches {

@@ -38,19 +38,20 @@ pub(super) async fn log_offsets<'a>(
         by_leader.entry(leader).or_default().insert((topic, number));
     }
     let answers: Vec<_> =
-        by_leader.into_iter().map(|(leader, keys)| ask_leader(node, local, leader, keys, bound)).collect();
+        by_leader.into_iter().map(|(leader, keys)| ask_leader(node, local, image, leader, keys, bound)).collect();
     join_many(answers).await.into_iter().flatten().collect()
 }
 
 async fn ask_leader<'a>(
     node: &Node,
     local: &Partitions,
+    image: &Image,
     leader: Option<i32>,
     keys: BTreeSet<Key<'a>>,
     bound: Bound,
 ) -> LogOffsets<'a> {
     if leader == Some(node.id) {
-        return keys.into_iter().map(|key| (key, own_offset(local, key, bound))).collect();
+        return keys.into_iter().map(|key| (key, own_offset(local, image, key, bound))).collect();
     }
 
     let response = match leader {
@@ -70,8 +71,10 @@ async fn ask_leader<'a>(
     keys.into_iter().map(|key| (key, found.get(&key).copied().unwrap_or(missing))).collect()
 }
 
-fn own_offset(local: &Partitions, (topic, number): Key, bound: Bound) -> Result<i64, ErrorCode> {
-    let led = local.by_name(topic, number)?;
+fn own_offset(local: &Partitions, image: &Image, (topic, number): Key, bound: Bound) -> Result<i64, ErrorCode> {
+    // This broker can still serve a deleted topic of that name.
+    let topic = image.topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let led = local.by_id(topic.id, number)?;
     match bound {
         Bound::Start => Ok(led.log_start_offset()),
         // The high watermark of a new leader can be too low.

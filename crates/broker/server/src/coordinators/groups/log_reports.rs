@@ -5,28 +5,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::{LogQuery, LogReport, LogState, Request};
-use protocol::PartitionId;
+use metadata::Image;
+use protocol::{ErrorCode, PartitionId};
 use quota::Holder;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::Groups;
 use super::log_offsets::{Bound, log_offsets};
-use crate::node::{Node, topic_settings};
+use crate::node::long_work::join_many;
+use crate::node::{Node, Phase, topic_settings};
 use crate::partitions::Partitions;
 
 /// A member waits this long for the leaders, because librdkafka's timeout for a heartbeat is short.
 const MEMBER_WAIT_MAX: Duration = Duration::from_millis(100);
 /// The offsets that no request has caused count for this name in the memory for groups.
 const HOLDER: &str = "the group coordinator";
+const TASK: &str = "group-log-reports";
 
 type Logs = BTreeMap<PartitionId, LogState>;
 
 /// Commits the ends of the empty partitions that a member has just received.
 /// Call it before the response, so that the member's OffsetFetch finds them.
 pub(crate) async fn start_member(
-    node: &Node,
-    local: &Partitions,
-    groups: &Groups,
+    node: &Arc<Node>,
+    local: &Arc<Partitions>,
+    groups: &Arc<Groups>,
     (group_id, member_id): (&str, &str),
     holder: &Holder,
 ) {
@@ -34,15 +38,41 @@ pub(crate) async fn start_member(
     let query = groups.peek(number, |state, live| state.unstarted_partitions(live, group_id, member_id));
     let Some(query) = query.flatten() else { return };
 
-    // Without an answer, the coordinator asks again by itself.
-    let logs = timeout(MEMBER_WAIT_MAX, read(node, local, std::slice::from_ref(&query))).await.unwrap_or_default();
-    report(groups, query, Arc::new(logs), holder);
+    // Each leader has its own task. So a late answer still counts, and delays no other.
+    let mut reports = Vec::new();
+    for part in split_by_leader(&query, &node.quorum.image().image) {
+        let (reported, report) = oneshot::channel::<()>();
+        let work = answer(Arc::clone(node), Arc::clone(local), Arc::clone(groups), vec![part], holder.clone());
+        node.scheduler.spawn(TASK, Phase::Broker, async move {
+            work.await;
+            drop(reported);
+        });
+        reports.push(report);
+    }
+    drop(timeout(MEMBER_WAIT_MAX, join_many(reports)).await);
+}
+
+fn split_by_leader(query: &LogQuery, image: &Image) -> Vec<LogQuery> {
+    let mut by_leader = BTreeMap::<_, Vec<PartitionId>>::new();
+    for id in &query.partitions {
+        by_leader.entry(metadata_of(*id, image).map(|partition| partition.leader)).or_default().push(*id);
+    }
+    by_leader.into_values().map(|partitions| query.for_partitions(partitions)).collect()
+}
+
+fn metadata_of(id: PartitionId, image: &Image) -> Option<&Arc<metadata::Partition>> {
+    image.topics.by_id(id.topic_id)?.partition(id.partition)
+}
+
+/// Answers the queries of the coordinators in the background.
+pub(super) fn start_answers(node: &Arc<Node>, local: &Arc<Partitions>, groups: &Arc<Groups>, queries: Vec<LogQuery>) {
+    let work = answer(Arc::clone(node), Arc::clone(local), Arc::clone(groups), queries, Holder::from(HOLDER));
+    node.scheduler.spawn(TASK, Phase::Broker, work);
 }
 
 /// Asks each leader once for all queries.
-pub(super) async fn answer(node: Arc<Node>, local: Arc<Partitions>, groups: Arc<Groups>, queries: Vec<LogQuery>) {
+async fn answer(node: Arc<Node>, local: Arc<Partitions>, groups: Arc<Groups>, queries: Vec<LogQuery>, holder: Holder) {
     let logs = Arc::new(read(&node, &local, &queries).await);
-    let holder = Holder::from(HOLDER);
     for query in queries {
         report(&groups, query, Arc::clone(&logs), &holder);
         tokio::task::yield_now().await;
@@ -56,8 +86,9 @@ fn report(groups: &Groups, query: LogQuery, logs: Arc<Logs>, holder: &Holder) {
 }
 
 async fn read(node: &Node, local: &Partitions, queries: &[LogQuery]) -> Logs {
-    let published = node.published();
-    let image = &published.image;
+    // The coordinator knows a new topic before this broker publishes it.
+    let committed = node.quorum.image();
+    let image = &committed.image;
     let mut ids = BTreeMap::new();
     for id in queries.iter().flat_map(|query| &query.partitions) {
         if let Some(topic) = image.topics.by_id(id.topic_id) {
@@ -72,15 +103,20 @@ async fn read(node: &Node, local: &Partitions, queries: &[LogQuery]) -> Logs {
     let config = node.config();
     let mut retentions = BTreeMap::new();
     for topic in BTreeSet::from_iter(ids.keys().map(|(topic, _)| *topic)) {
-        let settings = topic_settings(&published, &config, topic);
+        let settings = topic_settings(&committed, &config, topic);
         retentions.insert(topic, if settings.cleanup_policy.delete { settings.retention_ms } else { None });
     }
 
     let mut logs = Logs::new();
     for (key @ (topic, _), id) in ids {
-        if let (Some(Ok(start)), Some(Ok(end))) = (starts.get(&key), ends.get(&key)) {
-            logs.insert(id, LogState { offsets: *start..*end, retention_ms: retentions[topic] });
-        }
+        let has_first_leader = metadata_of(id, image).is_some_and(|partition| partition.leader_epoch == 0);
+        let offsets = match (starts.get(&key), ends.get(&key)) {
+            (Some(Ok(start)), Some(Ok(end))) => *start..*end,
+            // The first leader is still creating the log, so nobody has written to it.
+            (Some(Err(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId)), _) if has_first_leader => 0..0,
+            _ => continue,
+        };
+        logs.insert(id, LogState { offsets, retention_ms: retentions[topic] });
     }
     logs
 }

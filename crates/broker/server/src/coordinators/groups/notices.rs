@@ -26,9 +26,7 @@ async fn run(node: Arc<Node>, meters: Arc<Meters>, local: Arc<Partitions>, coord
         }
 
         if !queries.is_empty() {
-            let groups = Arc::clone(&coordinators.groups);
-            let work = log_reports::answer(Arc::clone(&node), Arc::clone(&local), groups, queries);
-            node.scheduler.spawn("group-log-reports", Phase::Broker, work);
+            log_reports::start_answers(&node, &local, &coordinators.groups, queries);
         }
     }
 }

@@ -392,6 +392,20 @@ fn a_member_starts_at_the_end_of_its_empty_partitions_also_after_a_silent_leader
 }
 
 #[test]
+fn a_silent_leader_is_asked_again_after_the_member_has_left() {
+    let mut group = with_topic(2);
+    group.beat(joining("a", &["t"]));
+    start_member(&mut group, "a", |number| [log(0..1), None][number as usize].clone());
+    group.beat(staying("a", -1));
+
+    group.advance(1_000);
+    group.report_last(false, |_| None);
+    group.advance(1_000);
+    group.report_last(false, |_| log(0..0));
+    assert_eq!(offsets(&group), [(1, 0)]);
+}
+
+#[test]
 fn a_new_coordinator_starts_the_empty_partitions_of_running_members() {
     let (mut group, _) = classic();
     group.restart();
