@@ -39,17 +39,17 @@ pub(crate) async fn start_member(
     let Some(query) = query.flatten() else { return };
 
     // Each leader has its own task. So a late answer still counts, and delays no other.
-    let mut reports = Vec::new();
+    let mut ends = Vec::new();
     for part in split_by_leader(&query, &node.quorum.image().image) {
-        let (reported, report) = oneshot::channel::<()>();
+        let (running, end) = oneshot::channel::<()>();
         let work = answer(Arc::clone(node), Arc::clone(local), Arc::clone(groups), vec![part], holder.clone());
         node.scheduler.spawn(TASK, Phase::Broker, async move {
             work.await;
-            drop(reported);
+            drop(running);
         });
-        reports.push(report);
+        ends.push(end);
     }
-    drop(timeout(MEMBER_WAIT_MAX, join_many(reports)).await);
+    drop(timeout(MEMBER_WAIT_MAX, join_many(ends)).await);
 }
 
 fn split_by_leader(query: &LogQuery, image: &Image) -> Vec<LogQuery> {
