@@ -109,15 +109,19 @@ READING = [
             )
         ],
         *[
-            f"--reset-offsets --all-groups --all-input-topics --to-earliest --dry-run {export}"
-            for export in ("", "--export")
-        ],
-        *[
             f"--reset-offsets --group nobody {scope} --to-earliest --dry-run"
             for scope in (f"--input-topic {TOPIC}", "--all-input-topics")
         ],
         *[f"--delete-offsets --group {group} --input-topic {TOPIC}" for group in (RUNNING, "nobody")],
+    ),
+    # Kafka's client keeps the descriptions in `Map.copyOf`, whose order differs in each process.
+    *streams(
+        *[
+            f"--reset-offsets --all-groups --all-input-topics --to-earliest --dry-run {export}"
+            for export in ("", "--export")
+        ],
         f"--delete --group {RUNNING} --group {CLASSIC} --group nobody",
+        shuffled=True,
     ),
     *resetter(
         *[
