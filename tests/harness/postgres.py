@@ -22,9 +22,10 @@ CONNECTORS = {"postgres": "3.7.1.Final", "jdbc": "3.3.1.Final"}
 SERVER = "io.debezium:debezium-server-dist:3.6.0.Final:tar.gz"
 # Its versions of this library do not fit the converter for Protobuf.
 PROTOS = "com.google.api.grpc:proto-google-common-protos:2.9.0"
+# Confluent's converters need an internal class that `kafka-clients` 4.4 has moved, so they get the distribution's jar too.
 CONVERTER_JARS = {
     "confluent": r"(kafka-|common-).*-7\.0\.16\.jar|avro|commons-compress|guava-33|failureaccess|kotlin|okio-jvm|wire-|swagger-.*-1\.|"
-    r"protobuf-java-(util-)?3|gson",
+    r"protobuf-java-(util-)?3|gson|kafka-clients",
     "apicurio": r"apicurio|avro|commons-compress|.*kiota|std-uri|vertx-|netty-.*-4\.1\.1\d\d|opentelemetry-(api|context|common)",
 }
 # Newer versions also need the parent POM of `SERVER`, which a mirror of Maven Central can lack.

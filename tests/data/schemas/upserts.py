@@ -235,6 +235,8 @@ def test_tables_keep_lost_rows_and_get_all_new_ones_after_a_start_from_old_files
     send(producer_for(broker), "erased_early", {"n": 3}, key="d")
     early = erase(broker, "erased_early", "--key", "d")
     lake.start()
+    for topic in topics:
+        lake.accept_lost_rows(topic)
     rows = [("a", 0), *((key, 1) for key in "bcd"), *((key, 2) for key in "effffffg")]
     upserts.expect("appended", "_key,n", rows)
 
@@ -288,6 +290,7 @@ def test_tables_keep_lost_rows_and_get_new_ones_with_old_timestamps_after_a_star
     lake.start()
 
     for topic, keys in (("followed", "abcdefgh"), ("shorter", "abcde")):
+        lake.accept_lost_rows(topic)
         assert upserts.expect(topic, "_key", zip(keys))["properties"]["yeoul.error-rows"] == "2"
 
     wait_until(
