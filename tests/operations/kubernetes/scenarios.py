@@ -246,14 +246,19 @@ def lost_while_away(release):
 
 
 def lost_majority(release):
-    """Two pods with empty volumes start no second cluster, and stay live."""
+    """Two pods with empty volumes start no second cluster. Each stays live, or ends with a refusal."""
+
+    def has_settled(number):
+        pod = release.pod(number)
+        has_outlasted_elections = pod.failed_probes("Readiness") > 6 and release.get(number, "/health/live")[0] == 200
+        return pod.is_ready or pod.crashes > 0 or has_outlasted_elections
+
     lose_volumes(release, 0, 1)
-    release.until(
-        lambda: all(pod.is_ready or pod.failed_probes("Readiness") > 6 for pod in release.pods()[:2]),
-        "several elections could have ended",
-    )
-    assert [(pod.is_ready, pod.crashes) for pod in release.pods()[:2]] == [(False, 0)] * 2
-    assert [release.get(number, "/health/live")[0] for number in (0, 1)] == [200] * 2
+    release.until(lambda: has_settled(0) and has_settled(1), "each pod is live or has ended")
+    for pod in release.pods()[:2]:
+        assert not pod.is_ready
+        # If the third pod still names one of them as its leader, the other tries to replace its node.
+        assert pod.crashes == 0 or "cannot replace node" in release.kubectl("logs", "--previous", pod.name)
 
 
 def recovery(release):
