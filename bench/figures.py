@@ -45,6 +45,7 @@ SWEEPS = {
 LIMIT_PARTITIONS, IDLE_CONSUMERS = (30, 300, 3000), (500, 10_000)
 # The name of a thread follows it in the key of a result.
 CEILING_PREFIX = "ceiling of "
+SHOWN_CEILINGS = 6
 
 FIGURES = []
 for disk, disk_title in DISKS.items():
@@ -533,11 +534,10 @@ def tools_table(medians):
 
 
 def ceilings_table(medians):
-    """Formats the ceilings of threads and locks as a Markdown table, the lowest first. Empty if they were not measured."""
-    lines = [
-        f"| {variant} | {key.removeprefix(CEILING_PREFIX)} | {shown(found[key])} |"
-        for variant, found in medians.items()
-        for key in sorted(found, key=found.get)
-        if key.startswith(CEILING_PREFIX)
-    ]
+    """Formats each broker's lowest ceilings of threads and locks as a Markdown table. Empty if they were not measured."""
+    lines = []
+    for variant, found in medians.items():
+        ceilings = sorted((key for key in found if key.startswith(CEILING_PREFIX)), key=found.get)
+        for key in ceilings[:SHOWN_CEILINGS]:
+            lines.append(f"| {variant} | {key.removeprefix(CEILING_PREFIX)} | {shown(found[key])} |")
     return "\n".join(["| broker | thread or lock | ceiling in MB/s |", "|---|---|--:|", *lines]) if lines else ""
