@@ -1,6 +1,7 @@
 """Puts beside producers, compaction, erasures, restores, and the limit for the indexes."""
 
 import json
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -192,11 +193,13 @@ def test_an_evicted_topic_sells_again_when_the_ids_of_its_snapshot_have_expired(
     stock = Stock(own_cluster, "stock")
     with ThreadPoolExecutor(16) as pool:
         list(pool.map(lambda number: stock.decide(delivery(pen=1), id=str(number)), range(3200)))
+    last_put = time.time()
     restart()
     own_cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", "yeoul.get.bytes.max=50000")
     own_cluster.until(lambda: "puts fail" in own_cluster.yeoul("status").stdout, "the topic loses its index")
 
     own_cluster.yeoul("topics", "alter", stock.name, "--config", "yeoul.put.id.retention.ms=1000", "--execute")
+    own_cluster.until(lambda: time.time() > last_put + 1, "all ids have expired")
     restart()
 
     assert stock.decide(delivery(pen=1))["sums"] == {"pen": "3201"}
