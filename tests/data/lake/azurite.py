@@ -38,7 +38,9 @@ class AzureDuckDb:
     def fetchall(self):
         """Runs all statements, and removes the last one, which is the query."""
         extensions = [next(PACKAGES.rglob(f"{it}.duckdb_extension")) for it in ("httpfs", "avro", "azure", "iceberg")]
-        script = ";".join([*(f"load '{path}'" for path in extensions), *self.statements])
+        loads = [f"load '{path}'" for path in extensions]
+        # A slow query would draw its progress into the output.
+        script = ";".join(["set enable_progress_bar = false", *loads, *self.statements])
         self.statements.pop()
         command = [sys.executable, "-c", PRINT_ROWS, script]
         return pickle.loads(subprocess.check_output(command, env={"PYTHONPATH": str(PACKAGES)}))

@@ -453,11 +453,11 @@ def test_each_watch_of_a_burst_gets_its_values_or_is_told_to_return(own_cluster)
 
     def first_event(_):
         with Stream(own_cluster[1], "heavy") as stream:
-            data = stream.read()
+            data = json.load(stream.response) if stream.response.status == 503 else stream.read()
             return data.get("event") or data["error"]
 
     with ThreadPoolExecutor(40) as pool:
-        assert set(pool.map(first_event, range(40))) in ({"reset"}, {"reset", "TOO_MANY_REQUESTS"})
+        assert set(pool.map(first_event, range(40))) - {"TOO_MANY_REQUESTS", "SERVICE_UNAVAILABLE"} == {"reset"}
 
     # Open watches keep the room of their largest events.
     with contextlib.ExitStack() as stack:

@@ -332,6 +332,8 @@ def cluster():
             "apache": {**options, "uri": from_there(catalog.url)},
         }
         spark = Spark(stack, wrapper, home, class_path, authority, catalogs)
+        # A new SeaweedFS holds back an early write for longer than a catalog waits.
+        wait_until(lambda: apache.refusal("apache") is None, PATIENCE_SECONDS, "the store accepts writes")
         yield SimpleNamespace(
             spark=spark,
             builtin=Inventory(broker, builtin, spark, "builtin"),
