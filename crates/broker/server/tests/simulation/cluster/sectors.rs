@@ -74,7 +74,21 @@ impl Damage {
     fn remains(&self, node: &Node) -> bool {
         let has_damage = |bytes: Vec<u8>| bytes.get(self.positions.clone()) == self.damaged.get(self.positions.clone());
         let mut files = segments_beside(node, &self.path).filter(|path| path.file_name() == self.path.file_name());
-        files.any(|path| read(node, &path).is_none_or(has_damage)) || self.may_be_unopened(node)
+        files.any(|path| read(node, &path).is_none_or(has_damage))
+            || self.has_wrong_epoch(node)
+            || self.may_be_unopened(node)
+    }
+
+    /// Whether a batch still has its damaged leader epoch. Compaction can move it to another position or segment.
+    fn has_wrong_epoch(&self, node: &Node) -> bool {
+        if !matches!(&self.kind, Kind::Flip(field) if *field == LEADER_EPOCH) {
+            return false;
+        }
+
+        let origin = |header: &BatchHeader| (header.base_offset, header.partition_leader_epoch);
+        let wrong = BatchHeader::parse(&self.damaged[self.positions.clone()]).expect("only the epoch is damaged");
+        let mut files = segments_beside(node, &self.path).filter_map(|path| read(node, &path));
+        files.any(|bytes| headers(&bytes).iter().any(|(header, _)| origin(header) == origin(&wrong)))
     }
 
     /// Whether the log has an unfinished swap, or the mark of a failed recovery.
